@@ -326,6 +326,8 @@ std::string summarize(const KeyedRequest& keyed) {
     auto summary = keyed.description ? keyed.description->summary : encode_request_summary(keyed, {});
     // The digest depends on the record ID, which can change after the body was described.
     core::append_key_digest(summary, keyed.identity.id, keyed.identity.key);
+    if (const auto& first = keyed.identity.first_redirect; first && keyed.identity.needs_guard)
+        core::append_first_redirect(summary, *first);
     return summary;
 }
 

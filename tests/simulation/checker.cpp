@@ -132,7 +132,7 @@ void check_replay(const ClientRequest& request, const Response& response) {
         reach(Reached::reordered_members,
               has_reordered_members(key, original->id) != has_reordered_members(key, request.id));
     }
-    auto valid_until = *record.finished + scenario.ttl;
+    auto valid_until = std::max(*record.finished, record.extended.value_or(Time())) + scenario.ttl;
     if (record.removed) valid_until = std::min(valid_until, *record.removed + scenario.cache_max_age);
     // A request can share the result of a read that another request started earlier.
     const bool was_paused = request.instance->paused_until() >= request.started;
@@ -325,6 +325,13 @@ void Checker::on_write(const core::RecordId& id, Instance& instance, std::string
     if (previous.request != Snapshot::Request::dead_letter && snapshot.request == Snapshot::Request::dead_letter &&
         world().scenario.allows_duplicates())  // Other routes mark every request as a dead letter while it is sent.
         check_dead_letter(key);
+}
+
+void Checker::on_extension(const core::RecordId& id) {
+    const auto key = std::ranges::find(keys, id, &Key::id);
+    if (key == keys.end() || key->records.empty()) return;
+    note(key->index, "store: the ttl is restarted");
+    key->records.back().extended = now();
 }
 
 Attempt& Checker::add_attempt(Key& key, const core::Record& record, Instance& instance) {

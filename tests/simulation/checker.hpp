@@ -31,7 +31,8 @@ struct RecordLife {
     int caller = 0;                  ///< Whose request created the record.
     std::optional<Time> finished{};  ///< When the record became completed or not replayable.
     const Attempt* finished_by = nullptr;
-    std::optional<Time> removed{};  ///< When the finished record was deleted or replaced.
+    std::optional<Time> removed{};   ///< When the finished record was deleted or replaced.
+    std::optional<Time> extended{};  ///< When a refused retry last restarted the TTL.
     const Attempt* last_sent = nullptr;
     bool was_unknown = false;
     const ClientRequest* request = nullptr;  ///< The request that created the record.
@@ -176,6 +177,7 @@ class Checker {
     const ClientRequest& on_client_request(ClientRequest request);
     /// Called after `instance` has run the store call `call` on a record.
     void on_write(const core::RecordId& id, Instance& instance, std::string_view call, bool is_uncertain);
+    void on_extension(const core::RecordId& id);
     /// Called at the write that gives the upstream the head of a keyed request. Returns the request's attempt.
     Attempt& on_request_head(Instance& instance, const Message& request);
     /// Called when the upstream receives an outcome probe.

@@ -83,6 +83,10 @@ Results commit(Instance& instance, const store::Batch& batch, bool is_uncertain,
             note(all_keys, "{} -> store: removes {} expired records", instance.name, reaped->records);
             reach(Reached::removal);
         }
+        const auto* written = std::get_if<store::WriteResult>(&result);
+        if (const auto* extension = std::get_if<store::ExtendBlock>(&call);
+            extension != nullptr && written != nullptr && *written == store::WriteResult::applied)
+            world().checker.on_extension(extension->token.id);
         const auto* id = std::visit([](const auto& alternative) { return changed_record(alternative); }, call);
         if (id == nullptr) continue;
         if (is_uncertain) reach(Reached::uncertain_commit);

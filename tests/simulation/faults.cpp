@@ -87,6 +87,11 @@ Match revert_isolation(Match match, const Presented& request, const RecordPtr& r
 WRAP("_ZN8oncegate4core12match_recordERKNS0_9PresentedERKSt10shared_ptrIKNS0_6RecordEERKSt3mapISt5arrayIhLm32EES7_St4lessISC_ESaISt4pairIKSC_S7_EEE",
      Match, match_record, const Presented& request, const RecordPtr& record, const RelatedRecords& related) {
     // clang-format on
+    if (active_fault == "cached-user-grants-replay" && request.lookup) {
+        auto trusting = request;
+        trusting.lookup->is_fresh = true;
+        return real_match_record(trusting, record, related);
+    }
     if (active_fault != "fingerprint-ignored")
         return revert_isolation(real_match_record(request, record, related), request, record, related);
     auto changed = std::make_shared<Record>(*record);
@@ -104,8 +109,26 @@ WRAP("_ZN8oncegate4core16add_operation_idERKSt5arrayIhLm32EERNS0_11FingerprintE"
     fingerprint.operation = input.operation;
 }
 
-WRAP("_ZN8oncegate4core13extends_blockERKNS0_9OwnRecordE", bool, extends_block, const OwnRecord& record) {
-    return active_fault != "retried-block-expires" && real_extends_block(record);
+// clang-format off
+WRAP("_ZN8oncegate4core13extends_blockESt17basic_string_viewIcSt11char_traitsIcEESt4spanIKNS0_6RecordELm18446744073709551615EENSt6chrono8durationIlSt5ratioILl1ELl1000EEEE",
+     bool, extends_block, std::string_view key, std::span<const Record> records, milliseconds max_age) {
+    // clang-format on
+    if (active_fault == "finished-record-expires") key = "guessable";
+    if (active_fault == "reusable-key-stays-blocked") key = "8e03978e-40d5-43e8-bc93-6894a57f9324";
+    if (active_fault == "redirect-expires-first" && records.size() > 1) records = records.last(1);
+    return active_fault != "retried-block-expires" && real_extends_block(key, records, max_age);
+}
+
+WRAP("_ZN8oncegate4core16corrects_slashesERKNS0_6PolicyERKNS0_6RecordERKNS_4http11RequestHeadE", bool, corrects_slashes,
+     const Policy& policy, const Record& record, const http::RequestHead& request) {
+    if (active_fault == "any-redirect-is-public") return is_kept_redirect(policy, record);
+    return active_fault != "corrected-path-is-private" && real_corrects_slashes(policy, record, request);
+}
+
+WRAP("_ZN8oncegate4core20has_identity_settingERKNS0_6RecordERKSt5arrayIhLm16EE", bool, has_identity_setting,
+     const Record& record, const CallerDigest& setting) {
+    if (active_fault == "identity-setting-ignored") return true;
+    return active_fault != "verified-users-share-record" && real_has_identity_setting(record, setting);
 }
 
 WRAP("_ZN8oncegate4core15stays_in_flightERKNS0_6PolicyE", bool, stays_in_flight, const Policy& policy) {
@@ -173,10 +196,10 @@ WRAP("_ZN8oncegate4core11uses_guardsERKNS0_6PolicyE", bool, uses_guards, const P
     return active_fault != "guard-not-taken" && real_uses_guards(policy);
 }
 
-WRAP("_ZN8oncegate4core11keeps_guardERKNS0_6PolicyERKSt5arrayIhLm32EERKNS0_6RecordE", bool, keeps_guard,
-     const Policy& policy, const GuardId& guard, const Record& holder) {
+WRAP("_ZN8oncegate4core11keeps_guardERKNS0_6PolicyERKSt5arrayIhLm32EERKNS0_6RecordERKNS_4http11RequestHeadE", bool,
+     keeps_guard, const Policy& policy, const GuardId& guard, const Record& holder, const http::RequestHead& request) {
     if (active_fault == "guard-kept-only-by-finished-record" && !is_finished(holder)) return false;
-    return real_keeps_guard(policy, guard, holder);
+    return real_keeps_guard(policy, guard, holder, request);
 }
 
 // clang-format off

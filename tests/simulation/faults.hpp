@@ -35,7 +35,10 @@ inline bool has_receipts(const Scenario& scenario) { return has_failures(scenari
 inline bool mixes_receipts(const Scenario& scenario) { return has_failures(scenario) && scenario.mixes_receipts; }
 inline bool omits_scope(const Scenario& scenario) { return scenario.omits_scope; }
 inline bool has_freed_errors(const Scenario& scenario) { return has_failures(scenario) && scenario.frees_errors(); }
-inline bool switches_verification(const Scenario& scenario) { return scenario.switches_verification; }
+inline bool switches_verification(const Scenario& scenario) {
+    return scenario.switches_verification && !scenario.looks_up_users;
+}
+inline bool looks_up_users(const Scenario& scenario) { return scenario.looks_up_users; }
 inline bool has_erasures(const Scenario& scenario) { return scenario.erasure_rate > 0; }
 inline bool has_busy_operator(const Scenario& scenario) {
     return has_failures(scenario) && scenario.operator_rate > 20;
@@ -105,6 +108,14 @@ inline constexpr auto faults = std::to_array<Fault>({
     {"slow-503-releases-key", Kind::hold, "executed twice", has_failures},
     {"exception-releases-key", Kind::examples, "received 201 instead of 429 replayed"},
     {"retried-block-expires", Kind::examples, "received 500 instead of outcome-unknown"},
+    {"finished-record-expires", Kind::examples, "received 201 instead of credentials-mismatch"},
+    {"reusable-key-stays-blocked", Kind::examples, "received credentials-mismatch instead of 201"},
+    {"redirect-expires-first", Kind::examples, "instead of outcome-unknown"},
+    {"any-redirect-is-public", Kind::examples, "received 307 replayed instead of credentials-mismatch"},
+    {"corrected-path-is-private", Kind::examples, "received credentials-mismatch instead of 308 replayed"},
+    {"cached-user-grants-replay", Kind::tokens, "has not accepted its new token", looks_up_users},
+    {"verified-users-share-record", Kind::examples, "instead of"},
+    {"identity-setting-ignored", Kind::examples, "received credentials-mismatch instead of 201 replayed"},
     {"failure-reported-as-refusal", Kind::hold, "but it was refused"},
     {"route-change-accepted", Kind::hold, "executed twice"},
     {"renamed-route-refused", Kind::hold, "keeps the record IDs", omits_scope},

@@ -154,6 +154,10 @@ bool corrects_slashes(const Policy& policy, const Record& record, const http::Re
     if (has_user || base::contains(location, "#") || changes_host(location, request)) return false;
     const auto sent = http::split_target(request.target);
     const auto query = std::min(location.find('?'), location.size());
+    // So could a segment that ".." removes.
+    if (base::contains(base::to_lower(location.substr(0, query)), "%2e") ||
+        base::contains(location.substr(0, query), "/.."))
+        return false;
     const auto path = target_of(escape_invalid(location.substr(0, query)), sent.path);
     return path && canonical_path(*path) != canonical_path(escape_invalid(sent.path)) &&
            path_form(*path) == path_form(sent.path) && query_form(location.substr(query)) == query_form(sent.query);

@@ -24,9 +24,10 @@ namespace {
 constexpr char summary_version = 2;
 constexpr std::size_t summary_members = 5;
 
-/// The key's digest is stored as a label, because version 1.4.0 must be able to decode the summary. The name of a
-/// configured label starts with a letter.
+/// These values are stored as labels, so that earlier releases can decode the summary. The name of a configured label
+/// starts with a letter.
 constexpr std::string_view key_digest_label = "_key";
+constexpr std::string_view redirect_label = "_redirect";
 constexpr std::size_t key_digest_digits = 16;
 
 /// The record ID is the salt. Equal keys therefore have different digests, and a reader of the database must test each
@@ -142,6 +143,10 @@ void append_key_digest(std::string& summary, const RecordId& id, std::string_vie
         summary.append(key_digest_label).append(1, '\0').append(digest_of_key(id, part)).append(1, '\0');
 }
 
+void append_first_redirect(std::string& summary, const RecordId& id) {
+    summary.append(redirect_label).append(1, '\0').append(base::to_hex(id)).append(1, '\0');
+}
+
 bool has_key(const RequestSummary& summary, const RecordId& id, std::string_view key) {
     return std::ranges::count(summary.key_digests, digest_of_key(id, key)) > 0;
 }
@@ -160,6 +165,8 @@ std::optional<RequestSummary> decode_summary(std::string_view bytes) {
     for (auto i = summary_members; i < values.size(); i += 2) {
         if (values[i] == key_digest_label) {
             summary.key_digests.push_back(values[i + 1]);
+        } else if (values[i] == redirect_label) {
+            summary.first_redirect = base::from_hex<RecordId>(values[i + 1]);
         } else {
             summary.labels.push_back({values[i], values[i + 1]});
         }

@@ -40,7 +40,8 @@ struct RequestSummary {
     std::string request_id;  ///< The X-Request-Id header, or else the trace ID.
     std::vector<Label> labels;
     KeySpelling key_spelling = KeySpelling::unknown;
-    std::vector<std::string> key_digests = {};  ///< See has_key(). A record of version 1.4.0 or earlier has none.
+    std::vector<std::string> key_digests = {};    ///< See has_key(). A record of version 1.4.0 or earlier has none.
+    std::optional<RecordId> first_redirect = {};  ///< See append_first_redirect().
 };
 
 /// The request data from which a summary is read. The referenced data must outlive this object.
@@ -66,6 +67,10 @@ std::string encode_summary(const SummarySource& source, const std::vector<LabelR
 /// Adds a digest of `key` to `summary`, the result of encode_summary() for the record `id`. A compound key gets one for
 /// each part, because an operator searches for a single value.
 void append_key_digest(std::string& summary, const RecordId& id, std::string_view key);
+
+/// Adds the ID of the first redirect that has led to the record of `summary`. A retry that finds that record through
+/// its guard cannot derive the ID, but must extend the redirect too (core/record/block).
+void append_first_redirect(std::string& summary, const RecordId& id);
 
 /// Returns true if `summary`, which belongs to the record `id`, has `key` as its key or as a part of it.
 bool has_key(const RequestSummary& summary, const RecordId& id, std::string_view key);

@@ -2,13 +2,14 @@
 
 #include "core/record/block.hpp"
 #include "core/record/redirect.hpp"
+#include "core/record/summary.hpp"
 #include "idempotency/store_call.hpp"
 
 namespace oncegate::idempotency {
 
 namespace {
 
-/// Reads the record `id` and, while that is a redirect, the record of its target. The results have no responses.
+/// Reads the record `id` and, while that is a redirect, the record of its target. The results have no bodies.
 Task<std::vector<core::Record>> read_redirects(store::Store& store, const proxy::RouteContext& request,
                                                core::RecordId id) {
     std::vector<core::Record> records;
@@ -16,10 +17,18 @@ Task<std::vector<core::Record>> read_redirects(store::Store& store, const proxy:
         auto found = co_await lookup(request, store, id);
         if (!found || !*found || (*found)->state == core::State::tombstone) break;
         const bool is_redirect = core::is_kept_redirect(*request.route.policy, **found);
-        records.emplace_back(std::move(**found)).response.reset();
+        auto& record = records.emplace_back(std::move(**found));
+        if (record.response) record.response = core::location_only(*record.response);
         if (!is_redirect) break;
     }
     co_return records;
+}
+
+/// Returns the ID of the first redirect that has led to `record`, if any.
+std::optional<core::RecordId> first_redirect_to(const core::Record& record, const RequestIdentity& identity) {
+    if (record.id == identity.id) return identity.first_redirect;
+    const auto summary = core::decode_summary(record.summary);
+    return summary ? summary->first_redirect : std::nullopt;
 }
 
 }  // namespace
@@ -27,16 +36,18 @@ Task<std::vector<core::Record>> read_redirects(store::Store& store, const proxy:
 Task<void> extend_block(store::Store& store, const KeyedRequest& keyed, RecordPtr refused) {
     const auto& request = keyed.request;
     const auto& identity = keyed.identity;
-    const bool has_redirects = identity.first_redirect || core::is_kept_redirect(*request.route.policy, *refused);
+    if (refused->is_local) co_return;
+    const auto first = first_redirect_to(*refused, identity);
+    const bool has_redirects = first || core::is_kept_redirect(*request.route.policy, *refused);
     // A finished record may come from the cache, so only another read shows whether it has been extended since.
     const auto max_age = is_finished(*refused) ? request.config().store.cache.max_age : std::chrono::milliseconds(0);
     if (!has_redirects && !core::extends_block(identity.key, {refused.get(), 1}, max_age)) co_return;
 
-    const auto first =
-        refused->is_local || refused->id == identity.id ? identity.first_redirect.value_or(identity.id) : refused->id;
-    const auto records = co_await read_redirects(store, request, first);
     // The key may have been released and used for another request in the meantime.
     const auto is_refused = [&](const core::Record& record) { return record.fingerprint == refused->fingerprint; };
+    auto records = co_await read_redirects(store, request, first.value_or(refused->id));
+    if (first && std::ranges::none_of(records, is_refused))  // A redirect has already expired.
+        records = co_await read_redirects(store, request, refused->id);
     if (std::ranges::none_of(records, is_refused) || !core::extends_block(identity.key, records)) co_return;
     // The redirects come first, because a retry finds the last record only through them.
     for (const auto& record : records) {

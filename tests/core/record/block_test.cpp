@@ -40,6 +40,14 @@ TEST_CASE("a finished record is extended only for a random key") {
     CHECK_FALSE(extends("daily-report", {aged(state, 900)}));
 }
 
+TEST_CASE("a failure that stands for an unknown outcome is extended for any key") {
+    auto failure = aged(State::completed, 100);
+    auto response = std::make_shared<StoredResponse>();
+    response->status = GENERATE(502, 504);
+    failure.response = response;
+    CHECK(extends("daily-report", {failure}));
+}
+
 TEST_CASE("a record that may be out of date counts as older") {
     CHECK(extends(uuid, {aged(State::completed, 10)}, 90));
     CHECK_FALSE(extends(uuid, {aged(State::completed, 10)}, 89));

@@ -53,8 +53,8 @@ TEST_CASE("a redirect corrects slashes only if it keeps the host, the query and 
     for (const auto* location : {"/orders/?a=1", "https://a.example/orders/?a=1", "orders/?a=1"})
         CHECK(corrects(location));
     for (const auto* location :
-         {"/orders?a=1", "/orders/", "/orders/?a=2", "/orders/7?a=1", "https://b.example/orders/?a=1",
-          "/orders/?a=1#token", "https://user@a.example/orders/?a=1", ""})
+         {"/orders?a=1", "/secret/../orders/?a=1", "/orders/", "/orders/?a=2", "/orders/7?a=1",
+          "https://b.example/orders/?a=1", "/orders/?a=1#token", "https://user@a.example/orders/?a=1", ""})
         CHECK_FALSE(corrects(location));
     CHECK(corrects("/orders/?a=1", 307));
     for (const int status : {301, 302, 303, 201}) CHECK_FALSE(corrects("/orders/?a=1", status));

@@ -107,6 +107,11 @@ void block_retried_with_new_token() {
     send(new_token, "credentials-mismatch");
     wait(3s);
     send(new_token, "201");
+
+    begin({"lease: 1s\nttl: 10s\nunknown_outcome: fail"});
+    new_key({{0}});
+    send(old_token, "upstream-failed");
+    keep_retrying(new_token, "credentials-mismatch");
 }
 
 void block_behind_redirect() {
@@ -119,6 +124,7 @@ void block_behind_redirect() {
         send(at(old_token, "/next"), "outcome-unknown");
         keep_retrying(at(old_token, "/next"), "outcome-unknown");
         keep_retrying(new_token, "credentials-mismatch");
+        keep_retrying(at(new_token, "/next"), "credentials-mismatch");
         send(old_token, "307 replayed");
         send(at(old_token, "/next"), "outcome-unknown");
         check_received(2);
