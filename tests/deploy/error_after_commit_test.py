@@ -14,6 +14,7 @@ from tests.harness.programs import Nginx, NodeServer
 
 pytestmark = pytest.mark.needs("node")
 
+COMPATIBILITY = "deploy/docs/concepts/compatibility.md"
 STATUSES = (429, 503, 409, 401, 403)
 RECOGNIZED_STATUSES = (429, 503, 409)
 LIBRARIES = ("axios", "stripe")  # Their errors have the properties `status` and `statusCode`, respectively.
@@ -161,6 +162,27 @@ class ErrorAfterCommit:
 class Express(ErrorAfterCommit, SystemCase):
     framework = "express"
     recognized = LIBRARIES
+
+    def test_replaced_list_does_not_declare_a_default_status(self):
+        aws = yaml.safe_load(next(text for _, _, text in BLOCK.findall(read_text(COMPATIBILITY))
+                                  if "aws-client-token" in text))["idempotency"]
+        self.start()
+        for policy in ({"record": {"free_statuses": [401, 402, 429]}}, aws):
+            with self.subTest(policy):
+                self.use_new_store()
+                self.instance, self.mailer_status = self.proxy(self.config(self.app, policy)), 429
+                self.assertEqual(self.send_three_times(), (recorded(429), 1))
+                self.mailer_status = 200
+                self.assert_retry_pays_once("status", 429)
+
+    def test_replaced_list_declares_other_statuses_and_those_of_a_route_for_events(self):
+        self.start()
+        for policy, status in (({"record": {"free_statuses": [401, 402, 429]}}, 402),
+                               ({**WEBHOOK, "record": {"free_statuses": [429]}}, 429)):
+            with self.subTest(policy):
+                self.use_new_store()
+                self.instance = self.proxy(self.config(self.app, policy))
+                self.assert_retry_pays_once("throw-plain", status)
 
     def test_thrown_refusal_needs_retry_after(self):
         self.start()

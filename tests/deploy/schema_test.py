@@ -146,7 +146,7 @@ class Annotations(unittest.TestCase):
     def test_defaults_have_json_types(self):
         for path, value in [("server.threads", 0), ("log.access", True), ("tracing.sample", 1.0),
                             ("server.listeners[].socket_mode", "0660"), (POLICY + "ttl", "24h"),
-                            (POLICY + "record.unknown_statuses", [502, 504, 520, 524])]:
+                            (POLICY + "record.unknown_statuses", [502, 504, 520, 522, 524])]:
             self.assertEqual(json.dumps(SETTINGS[path]["default"]), json.dumps(value), path)
 
     @pytest.mark.needs("node")

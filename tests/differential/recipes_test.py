@@ -9,6 +9,7 @@ import pytest
 import yaml
 
 from tests.differential.services import Apache, ClientError, NodeService, run
+from tests.harness.browser import Browser
 from tests.harness.http import response_bytes
 from tests.harness.paths import ROOT
 from tests.harness.programs import APPS, ConfiguredServer, Nginx
@@ -139,3 +140,39 @@ class Recipes(ProxyCommandCase):
         # The client has no secret, so its other headers are compared as credentials before the fingerprint.
         self.assertRaisesRegex(ClientError, "code: 409", upload, self.with_defaults(tus))
         self.assertEqual(upload(self.with_recipe(tus, "Resumable uploads")), "uploaded")
+
+    def test_parallel_upload_with_one_key_fails_instead_of_losing_a_part(self):
+        # With this extension, which it misspells, the server accepts parts. It cannot join them, but the request to do
+        # so has the same key, and never reaches it.
+        tus = self.managed(NodeService("tus", self.directory, "concatentation"))
+        proxy = self.with_recipe(tus, "Resumable uploads")
+        token = {"Authorization": "Bearer 0123456789abcdef"}
+        self.assertRaisesRegex(ClientError, "code: 422", tus.call, "uploadInParts", url(proxy), 100_000,
+                               {**token, "Idempotency-Key": KEY})
+
+    def test_creation_of_another_upload_with_the_same_key_is_rejected(self):
+        def create(key, changes):
+            fields = {"Authorization": "Bearer 0123456789abcdef", "Tus-Resumable": "1.0.0", "Upload-Length": "5",
+                      "Upload-Metadata": "filename YQ==", **changes}
+            return proxy.request("POST", "/files", [("Idempotency-Key", key), *fields.items()], b"")
+
+        proxy = self.with_recipe(self.managed(NodeService("tus", self.directory)), "Resumable uploads")
+        first = create(KEY, {})
+        self.assertEqual(first.status, 201)
+        for changes in ({"Upload-Length": "6"}, {"Upload-Concat": "partial"}, {"Upload-Metadata": "filename Yg=="}):
+            self.assert_problem(create(KEY, changes), "key-reused")
+        self.assert_replay_of(first, create(KEY, {}))
+
+    def test_submission_does_not_receive_the_validation_of_laravel_precognition(self):
+        forms = self.managed(NodeService("forms"))
+        proxy = self.with_defaults(forms)
+        self.assertEqual(forms.call("validateAndSubmit", url(proxy), KEY, KEY), [204, 409])
+        self.assertEqual(forms.call("validateAndSubmit", url(proxy), "validation", "submission"), [204, 201])
+
+    @pytest.mark.needs("chromium")
+    def test_submission_does_not_receive_the_validation_of_unpoly(self):
+        proxy, browser = self.with_defaults(self.managed(NodeService("forms"))), self.managed(Browser())
+        browser.reset()
+        browser.visit(url(proxy))
+        self.assertEqual(browser.evaluate(f"validateAndSubmit('{KEY}', '{KEY}')"), [200, 409])
+        self.assertEqual(browser.evaluate("validateAndSubmit('validation', 'submission')"), [200, 201])

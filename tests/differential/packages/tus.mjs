@@ -6,8 +6,10 @@ import { FileStore } from '@tus/file-store';
 import { Server } from '@tus/server';
 import { Upload } from 'tus-js-client';
 
-export function server(directory) {
-  const tus = new Server({ path: '/files', datastore: new FileStore({ directory }) });
+export function server(directory, ...extensions) {
+  const datastore = new FileStore({ directory });
+  datastore.extensions.push(...extensions);
+  const tus = new Server({ path: '/files', datastore });
   return http.createServer((request, response) => tus.handle(request, response));
 }
 
@@ -23,4 +25,13 @@ export async function client(url, size, headers = {}) {
   assert(data.equals(Buffer.from(await (await fetch(uploadUrl)).arrayBuffer())));
   await Upload.terminate(uploadUrl, options);
   return 'uploaded';
+}
+
+/** Uploads a file in two parallel parts, and returns the URL of the result. */
+export function uploadInParts(url, size, headers) {
+  return new Promise((resolve, onError) => {
+    const options = { endpoint: `${url}/files`, headers, retryDelays: [0, 100, 1000], parallelUploads: 2 };
+    const upload = new Upload(randomBytes(size), { ...options, onSuccess: () => resolve(upload.url), onError });
+    upload.start();
+  });
 }

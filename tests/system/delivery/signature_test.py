@@ -440,7 +440,7 @@ class NamedSchemeWithoutPreset(SignatureCase):
 
     def test_gateway_error_remains_an_unknown_outcome(self):
         self.start_route()
-        for status in (502, 504, 520, 524, 503):
+        for status in (502, 504, 520, 522, 524, 503):
             with self.subTest(status):
                 self.assert_problem(self.redeliver_after(status, ("Server", "Varnish")), "outcome-unknown")
 

@@ -281,7 +281,9 @@ class Redirects(RedirectCase):
         self.assert_replay_of(first, proxy.post("k", b"1", "/pay"))
         for target, body in (("/pay", b"2"), ("/pay/", b"2"), ("/pay/old", b"1"), ("/pay?a", b"1")):
             self.assert_problem(proxy.post("k", body, target), "key-reused")
-        self.assert_problem(proxy.post("k", b"1", "/pay", [("Authorization", "Bearer b")]), "credentials-mismatch")
+        moved, refused = (proxy.post("k", b"1", target, [("Authorization", "Bearer b")]) for target in ("/pay", "/pay/"))
+        self.assertEqual((moved.status, moved.body), (307, b""))
+        self.assert_problem(refused, "credentials-mismatch")
         self.assertEqual(self.executed, ["/pay/"])
 
     def test_retry_while_the_new_target_is_in_flight_or_unknown(self):
@@ -362,7 +364,7 @@ class OtherCallers(OnPostgres, SystemCase):
     def test_follower_of_a_released_request_does_not_receive_the_redirect_of_the_next_caller(self):
         """The suspended instance still believes that the first caller's request is in flight."""
         gate, key = Gate(), str(uuid.uuid4())
-        responses = {"/pay/slow": response_bytes(429), "/pay": redirect("/pay/"), "/pay/": redirect("/pay/receipt")}
+        responses = {"/pay/slow": response_bytes(429), "/pay": redirect("/pay/r"), "/pay/r": redirect("/pay/receipt")}
         upstream = self.upstream(lambda request: responses[request.target])
         upstream.respond_once(gate, responses["/pay/slow"])
         config = self.config(upstream, {"in_flight": {"action": "wait", "wait": "20s"}}, server={"threads": 1})
@@ -377,7 +379,7 @@ class OtherCallers(OnPostgres, SystemCase):
             with suspended.suspended():
                 gate.set()
                 self.assertEqual(original.result().status, 429)
-                for target in ("/pay", "/pay/"):
+                for target in ("/pay", "/pay/r"):
                     self.assertEqual(running.post(key, target=target, fields=second).status, 307)
                 follower.send(request_bytes("POST", "/pay", keyed(key, first), b'{"amount":100}'))
             self.assert_problem(follower.receive(), "credentials-mismatch")

@@ -123,9 +123,10 @@ class HostedGateways(SystemCase):
             self.assertEqual([proxy.post(key).status for _ in range(2)], [503, status])
 
     def test_cloudflare_errors_block_the_key_unless_the_file_frees_them(self):
-        for policy, statuses in (({}, (409, 409)), ({"record": {"free_statuses": ["add 524"]}}, (409, 201))):
+        for policy, statuses in (({}, (409, 409, 409, 521)),
+                                 ({"record": {"free_statuses": ["add 521", "add 524"]}}, (409, 409, 201, 201))):
             upstream, proxy = self.setup_pair(policy=policy)
-            for first, retry in zip((520, 524), statuses):
+            for first, retry in zip((520, 522, 524, 521), statuses):
                 upstream.respond_once(response_bytes(first))
                 self.assertEqual([proxy.post(f"k{first}").status for _ in range(2)], [first, retry])
 
@@ -148,6 +149,14 @@ class Presets(SystemCase):
         for preset in ("stripe-v1", "stripe-v2", "aws-client-token"):
             with self.subTest(preset):
                 self.assertEqual(self.executions({"preset": preset}, self.FAILURES | refusals), list(refusals))
+
+    def test_redirect_that_can_follow_a_commit_is_replayed(self):
+        # Without a Location, a 307 or 308 is an ordinary free status.
+        responses = {str(status): (response_bytes(status, b"", [("Location", "/pay/1")]),) for status in (301, 302, 303)}
+        responses |= {str(status): (response_bytes(status),) for status in (307, 308, 400, 404)}
+        for preset in ("stripe-v2", "aws-client-token"):
+            with self.subTest(preset):
+                self.assertEqual(self.executions({"preset": preset}, responses), ["307", "308", "400", "404"])
 
     def test_policy_that_tolerates_a_repetition_retries_every_failure(self):
         for policy in ({"preset": "aws-client-token", "unknown_outcome": "retry"},

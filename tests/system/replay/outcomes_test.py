@@ -9,9 +9,9 @@ from tests.harness.ports import free_port
 from tests.harness.upstream import CLOSE, RESET, Gate
 
 RECORDED = [200, 201, 202, 204, 206, 301, 302, 303, 400, 402, 404, 405, 406, 410, 411, 412, 413, 415, 422, 424, 428,
-            431, 451, 500, 501, 505, 507, 511, 599, 600, 999]
+            431, 451, 500, 501, 505, 507, 511, 521, 599, 600, 999]
 FREE = [307, 308, 401, 403, 407, 408, 409, 419, 421, 423, 425, 429, 503, 529]
-UNKNOWN = [502, 504, 520, 524]
+UNKNOWN = [502, 504, 520, 522, 524]
 
 FULL_RESPONSE = response_bytes(201, b"x" * 1000)
 BROKEN_RESPONSES = {

@@ -155,11 +155,11 @@ class KeyClasses(SystemCase):
             return proxy.request("POST", path, keyed(key, [("Cookie", cookie)]), b"{}")
 
         for key, redirected, status in (("own", "session=a", 307), ("shared", "session=other", 409)):
-            upstream.respond_once(response_bytes(307, b"", [("Location", "/pay/a/"), ("Set-Cookie", "step=1")]))
+            upstream.respond_once(response_bytes(307, b"", [("Location", "/pay/b"), ("Set-Cookie", "step=1")]))
             self.assertEqual(post(key, "/pay/a", redirected).status, 307)
-            first = post(key, "/pay/a/", "session=a; step=1")
+            first = post(key, "/pay/b", "session=a; step=1")
             self.assertEqual(post(key, "/pay/a", "session=rolled; step=1").status, status)
-            self.assert_replay_of(first, post(key, "/pay/a/", "session=rolled; step=1"))
+            self.assert_replay_of(first, post(key, "/pay/b", "session=rolled; step=1"))
             self.assert_problem(post(key, "/pay/a", "session=b; step=1"), "credentials-mismatch")
         self.assertEqual(upstream.hits(), 4)
 

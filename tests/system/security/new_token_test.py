@@ -3,6 +3,7 @@
 import base64
 import concurrent.futures
 import contextlib
+import itertools
 import json
 import os
 import pathlib
@@ -30,6 +31,7 @@ BODY = b'{"amount":100}'
 COMMITTED = response_bytes(201, b"{}", [("Idempotency-Receipt", "committed")])
 COMPLETER = {"after": "1s", "attempts": 1000, "backoff": "50ms..100ms"}
 MISMATCH = "credentials-mismatch"
+ASYNC = {"delivery": "async", "scope": ["route", "caller"]}
 
 
 def pay(proxy, token, key="order-17", body=BODY, target="/pay", fields=()):
@@ -66,6 +68,12 @@ class TokenCase(SystemCase):
 
     def guards(self):
         return int(self.stored("SELECT count(*) FROM guards"))
+
+    def assert_delivered(self, count):
+        """Waits until no event is queued, and asserts that `count` have been delivered."""
+        wait_until(lambda: self.stored("SELECT count(*) FROM records WHERE state <> 'completed'") == "0",
+                   "all events are delivered")
+        self.assertEqual(self.app.hits(), count)
 
 
 class Rule:
@@ -176,6 +184,72 @@ class Rule:
         responses = [pay(proxy, signer.token(sub=subject)) for subject in ("alice", "bob")]
         responses += [pay(proxy, f"token-{tenant}", fields=[("X-Tenant-Id", tenant)]) for tenant in ("a", "b")]
         self.assertEqual([(response.status, response.replayed) for response in responses], [(201, False)] * 4)
+
+    def test_jwt_whose_issuer_changes_its_path(self):
+        """Laravel's jwt-auth uses the URL that has issued a token as its issuer."""
+        proxy, signer = self.start(), HmacSigner(self.directory)
+        login, refreshed = (signer.token(iss=f"https://a.example/auth/{path}", sub=7) for path in ("login", "refresh"))
+        for key, body, target in key_forms():
+            with self.subTest(key=key):
+                first = pay(proxy, login, key, body, target)
+                self.assert_problem(pay(proxy, refreshed, key, body, target), MISMATCH)
+                self.assert_replay_of(first, pay(proxy, login, key, body, target))
+                self.assertEqual(self.app.hits(key), 1)
+        for issuer, subject in (("https://a.example/auth/login", 8), ("https://b.example/auth/login", 7),
+                                ("https://a.example:8443/auth/login", 7)):
+            response = pay(proxy, signer.token(iss=issuer, sub=subject))
+            self.assertEqual((response.status, response.replayed), (201, False))
+
+    def test_jwt_whose_issuer_has_no_path_takes_no_guard(self):
+        proxy, signer = self.start(), HmacSigner(self.directory)
+        for issuer in ("https://a.example", "https://a.example/", "accounts"):
+            self.assertEqual(pay(proxy, signer.token(iss=issuer, sub=7)).status, 201)
+        self.assertEqual((self.app.hits(), self.guards()), (3, 0))
+
+    def test_new_token_repeats_no_recorded_status(self):
+        proxy, signer = self.start(), HmacSigner(self.directory)
+        jwts = [signer.token(iss=f"https://a.example/{path}", sub=7) for path in ("login", "refresh")]
+        for (kind, (old, new)), status in itertools.product(enumerate((("old", "new"), jwts)),
+                                                            (201, 301, 302, 303, 402, 404, 500, None)):
+            with self.subTest(kind=kind, status=status):
+                key = f"order-{kind}-{status}"
+                self.app.respond_once(response_bytes(status, b"", [("Location", "/pay/")]) if status else CLOSE)
+                self.assertEqual(pay(proxy, old, key).status, status or 502)
+                self.assert_problem(pay(proxy, new, key), MISMATCH)
+                self.assertEqual(self.app.hits(key), 1)
+
+    def test_queued_event_is_not_delivered_again(self):
+        proxy = self.start(**ASYNC)
+        proxies, forms = [proxy, self.peer(proxy)], key_forms()
+        for key, body, target in forms:
+            with self.subTest(key=key):
+                results = [pay(proxies[number % 2], token, key, body, target).summary()
+                           for number, token in enumerate(("old", "new", "new", "old"))]
+                self.assertEqual(results, [(202, None), (409, MISMATCH), (409, MISMATCH), (202, None)])
+        self.assert_delivered(len(forms))
+        self.assert_problem(pay(proxy, "new"), MISMATCH)
+        self.assertEqual(pay(proxy, "new", body=b"{}").status, 202)
+        self.assert_delivered(len(forms) + 1)
+
+    def test_concurrent_tokens_queue_one_event_and_only_its_sender_is_acknowledged(self):
+        proxy = self.start(**ASYNC)
+        proxies, tokens, senders = [proxy, self.peer(proxy)], "aabbcc", {}
+        with concurrent.futures.ThreadPoolExecutor(len(tokens)) as clients:
+            for key in (f"order-{number}" for number in range(15)):
+                calls = [clients.submit(pay, proxies[index % 2], token, key) for index, token in enumerate(tokens)]
+                self.assertEqual({call.result().status for call in calls}, {202, 409})
+                senders[key] = {f"Bearer {token}" for token, call in zip(tokens, calls, strict=True)
+                                if call.result().status == 202}
+        self.assert_delivered(len(senders))
+        self.assertEqual({request.key: {request.get("Authorization")} for request in self.app.requests}, senders)
+
+    def test_presets_for_events_deliver_the_copies_of_two_senders(self):
+        for preset in ("webhook", "cloudevents"):
+            with self.subTest(preset):
+                self.use_new_store()
+                proxy = self.start(preset=preset, key={"from": "header:Idempotency-Key"}, **ASYNC)
+                self.assertEqual([pay(proxy, token).status for token in ("a", "b", "a")], [202] * 3)
+                self.assert_delivered(2)
 
     def test_verified_identities_execute_equal_requests(self):
         self.app = self.upstream(unique_response())
@@ -377,6 +451,27 @@ class Failures(OnPostgres, TokenCase):
                     original = pay(first, f"token-{number}", f"{number}:{key}", body, target)
                     self.assert_replay_of(original, pay(second, f"token-{number}", f"{number}:{key}", body, target))
             self.assertEqual(self.app.hits(), (number + 1) * len(forms))
+
+    @pytest.mark.ci
+    @unittest.skipUnless(PREVIOUS, "ONCEGATE_TEST_PREVIOUS_BIN is not set")
+    def test_both_releases_find_each_others_guards_and_the_records_of_a_jwt(self):
+        new = self.start()
+        old = self.proxy(self.settings(), program=PREVIOUS)
+        jwt = HmacSigner(self.directory).token(iss="https://a.example/login", sub=7)
+        for number, (first, second) in enumerate(((old, new), (new, old))):
+            self.assertEqual(pay(first, "old", f"order-{number}").status, 201)
+            self.assert_problem(pay(second, "new", f"order-{number}"), MISMATCH)
+            self.assert_replay_of(pay(first, jwt, f"jwt-{number}"), pay(second, jwt, f"jwt-{number}"))
+        self.assertEqual(self.app.hits(), 4)
+
+    @pytest.mark.ci
+    @unittest.skipUnless(PREVIOUS, "ONCEGATE_TEST_PREVIOUS_BIN is not set")
+    def test_both_releases_find_each_others_queued_events(self):
+        new = self.start(**ASYNC)
+        old = self.proxy(self.settings(**ASYNC), program=PREVIOUS)
+        for number, proxies in enumerate(((old, new), (new, old))):
+            self.assertEqual([pay(proxy, "token", f"order-{number}").status for proxy in proxies], [202, 202])
+        self.assert_delivered(2)
 
 
 class Upgrade(SavedPostgresCase):

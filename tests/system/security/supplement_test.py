@@ -2,13 +2,14 @@
 
 If ONCEGATE_TEST_PREVIOUS_BIN is set, that program also shares a store with this one."""
 
+import itertools
 import os
 import unittest
 import uuid
 
 from tests.harness.cases import OnPostgres, SystemCase
 from tests.harness.http import response_bytes
-from tests.harness.tokens import bearer
+from tests.harness.tokens import HmacSigner, bearer
 from tests.harness.upstream import CLOSE
 
 PREVIOUS = os.environ.get("ONCEGATE_TEST_PREVIOUS_BIN")
@@ -21,6 +22,13 @@ INCIDENTAL = ("Cf-IPCity", "CloudFront-Viewer-Country", "X-Akamai-Edgescape", "F
               "X-CloudTasks-TaskRetryCount", "X-Gitlab-Webhook-UUID", "x-fapi-interaction-id")
 ANALYTICS = ("ph_phc_a_posthog", "mp_a_mixpanel", "AMP_0123abcdef", "__hssc", "__kla_id", "s_sq", "OptanonConsent",
              "datadome", "cf_clearance")
+# Version 1.5.0 does not know these names.
+ADDED_PREVIEWS = (("Precognition", "true"), ("X-Up-Validate", "email"))
+ADDED_CERTIFICATES = ("X-Amzn-Mtls-Clientcert", "X-ARR-ClientCert", "X-SSL-Client-S-DN")
+ADDED_VARYING = (("X-Azure-JA4-Fingerprint", ""), ("X-Nf-Client-Connection-Ip", ""),
+                 *(("Cookie", f"{name}=") for name in ("_dd_s_v2", "_sp_id.1fff", "_sp_ses.1fff",
+                                                       "ab.storage.sessionId.7c1b", "analytics_session_id.last_access")))
+API_KEY = [("X-Api-Key", "0123456789abcdef")]
 
 
 def random_key():
@@ -29,6 +37,11 @@ def random_key():
 
 def incidental(value):
     return [*((name, value) for name in INCIDENTAL), ("Cookie", "; ".join(f"{name}={value}" for name in ANALYTICS))]
+
+
+def added_names(value):
+    return [*ADDED_PREVIEWS, *((name, value) for name in ADDED_CERTIFICATES),
+            *((name, prefix + value) for name, prefix in ADDED_VARYING)]
 
 
 class Supplement(SystemCase):
@@ -132,6 +145,69 @@ class Supplement(SystemCase):
                 ("order-18", incidental("1"), [])):
             self.assert_replay_of(proxy.post(key, fields=first), proxy.post(key, fields=retry))
 
+    def test_form_validation_is_not_replayed_to_the_submission(self):
+        _, proxy = self.setup_pair(policy=DEFAULT_SCOPE)
+        for preview in ADDED_PREVIEWS:
+            for key in (random_key(), preview[0]):
+                rejected = self.assert_only_owner_replays(proxy, [*TOKEN, preview], TOKEN, key=key)
+                self.assertIn(preview[0].lower(), rejected.json()["detail"])
+            self.assert_only_owner_replays(proxy, TOKEN, [*TOKEN, preview])
+
+    def test_client_certificate_beside_a_shared_api_key(self):
+        _, proxy = self.setup_pair(policy=DEFAULT_SCOPE)
+        for name, shared in itertools.product(ADDED_CERTIFICATES, (API_KEY, TOKEN)):
+            for key in (random_key(), f"{name}-{shared[0][0]}"):
+                self.assert_only_owner_replays(proxy, [*shared, (name, "alice")], [*shared, (name, "bob")], shared,
+                                               key=key)
+
+    def test_sender_of_an_event_may_renew_its_certificate(self):
+        _, proxy = self.setup_pair(policy={"preset": "webhook", "key": {"from": "header:Idempotency-Key"}})
+        for name in ADDED_CERTIFICATES:
+            for key in (random_key(), name):
+                self.assert_replay_of(*(proxy.post(key, fields=[(name, value)]) for value in "12"))
+
+    def test_browser_retry_with_a_new_value_of_an_analytics_service_or_cdn(self):
+        _, proxy = self.setup_pair(policy=DEFAULT_SCOPE)
+        for number, ((name, prefix), caller) in enumerate(itertools.product(ADDED_VARYING, ([], TOKEN))):
+            for key in (random_key(), f"order-{number}"):
+                with self.subTest(name=name, prefix=prefix, caller=caller, key=key):
+                    self.assert_replay_of(*(proxy.post(key, fields=[*caller, (name, prefix + digit * 32)])
+                                            for digit in "12"))
+
+    def test_value_of_an_analytics_service_or_cdn_is_no_secret(self):
+        _, proxy = self.setup_pair(policy=DEFAULT_SCOPE)
+        for name, prefix in ADDED_VARYING:
+            shared = (name, prefix + "1" * 32)
+            self.assert_only_owner_replays(proxy, [shared, ("X-Badge", "alice")], [shared, ("X-Badge", "bob")])
+
+    def test_rl_session_is_compared_unless_it_is_ignored(self):
+        upstream, proxy = self.setup_pair(policy=DEFAULT_SCOPE)
+        first, retry = ([*TOKEN, ("Cookie", f"rl_session={value}")] for value in "12")
+        for key in (random_key(), "order-17"):
+            self.assert_only_owner_replays(proxy, first, retry, key=key)
+        proxy.reload(self.config(upstream, {**DEFAULT_SCOPE, "credentials": {"ignore": ["cookie:rl_session"]}}))
+        for key in (random_key(), "order-18"):
+            self.assert_replay_of(proxy.post(key, fields=first), proxy.post(key, fields=retry))
+
+    def test_new_assertion_of_an_access_proxy_is_refused(self):
+        _, proxy = self.setup_pair(policy=DEFAULT_SCOPE)
+        for name in ("X-Pomerium-Jwt-Assertion", "X-Goog-IAP-JWT-Assertion", "X-Amzn-Oidc-Data"):
+            for key in (random_key(), name):
+                self.assert_only_owner_replays(proxy, [(name, "1" * 32)], [(name, "2" * 32)], key=key)
+
+    def test_new_dpop_proof_needs_a_random_key(self):
+        _, proxy = self.setup_pair(policy=DEFAULT_SCOPE)
+        first, retry = ([("Authorization", "DPoP 0123456789abcdef"), ("DPoP", proof)] for proof in "12")
+        self.assert_only_owner_replays(proxy, first, retry, key="order-17")
+        key = random_key()
+        self.assert_replay_of(proxy.post(key, fields=first), proxy.post(key, fields=retry))
+
+    def test_stranger_who_guesses_a_request_learns_of_it_or_blocks_it(self):
+        upstream, proxy = self.setup_pair(policy=DEFAULT_SCOPE)
+        self.assert_only_owner_replays(proxy, TOKEN, bearer("stranger"), key="order-17")
+        upstream.respond_once(response_bytes(404))
+        self.assert_only_owner_replays(proxy, bearer("stranger"), TOKEN, key="order-18")
+
     def test_log_names_the_value_and_ignoring_it_repairs_the_record(self):
         upstream, proxy = self.setup_pair(policy=DEFAULT_SCOPE)
         key = random_key()
@@ -172,9 +248,40 @@ class TwoVersions(OnPostgres, SystemCase):
         many = [(f"X-{number}", "a") for number in range(70)]
         fields = [*incidental("1"), *PREVIEWS, ("Signature", "a"), ("X-Uid", "a"), ("Cookie", "_shop=a")]
         for number, (writer, reader) in enumerate(((previous, current), (current, previous))):
-            for index, request in enumerate(([], fields, TOKEN + fields, fields + many)):
+            for index, request in enumerate(([], fields, TOKEN + fields, fields + many, added_names("a"),
+                                             TOKEN + added_names("a"))):
                 for key in (random_key(), f"order-{number}-{index}"):
                     first, retry = (proxy.post(key, fields=request) for proxy in (writer, reader))
                     self.assert_replay_of(first, retry)
                     self.assertEqual(retry.trailers, first.trailers)
-        self.assertEqual(upstream.hits(), 16)
+        self.assertEqual(upstream.hits(), 24)
+
+    def test_previous_release_replays_a_record_with_added_names_and_too_many_values(self):
+        config = self.config(self.upstream(), DEFAULT_SCOPE)
+        proxies, key = [self.proxy(config), self.proxy(config, program=PREVIOUS)], random_key()
+        fields = [("X-Azure-JA4-Fingerprint", "a"), *((f"X-{number}", "a") for number in range(70))]
+        self.assert_replay_of(*(proxy.post(key, fields=fields) for proxy in proxies))
+
+    def test_added_names_do_not_change_how_a_record_of_the_previous_release_is_compared(self):
+        config = self.config(self.upstream(), DEFAULT_SCOPE)
+        previous, current = self.proxy(config, program=PREVIOUS), self.proxy(config)
+        for number, ((name, value), caller) in enumerate(itertools.product(added_names("1" * 32), ([], TOKEN))):
+            variants = ([*caller, (name, value)], [*caller, (name, value.replace("1" * 32, "") + "2")], caller)
+            for index, first in enumerate((variants[0], caller)):
+                for key in (random_key(), f"order-{number}-{index}"):
+                    with self.subTest(key=key, first=first):
+                        previous.post(key, fields=first)
+                        self.assertEqual(*([proxy.post(key, fields=retry).summary() for retry in variants]
+                                           for proxy in (previous, current)))
+
+    def test_operation_id_is_equal_in_both_releases(self):
+        upstream = self.upstream(CLOSE)
+        config = self.config(upstream, {**DEFAULT_SCOPE, "receipts": True})
+        proxies = [self.proxy(config, program=PREVIOUS), self.proxy(config)]
+        jwt = bearer(HmacSigner(self.directory).token(iss="https://a.example/login", sub=7))
+        for number, (order, caller) in enumerate(itertools.product((1, -1), ([], TOKEN, jwt))):
+            for key in (random_key(), f"order-{number}"):
+                for proxy in proxies[::order]:
+                    self.assertEqual(proxy.post(key, fields=caller + added_names("1" * 32)).status, 502)
+                self.assertEqual(*(request.get("Idempotency-Operation") for request in upstream.requests
+                                   if request.key == key))

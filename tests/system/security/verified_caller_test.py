@@ -18,7 +18,7 @@ from tests.harness.proxy import run_command
 from tests.harness.tokens import HmacSigner, bearer
 from tests.harness.upstream import CLOSE, Gate
 from tests.harness.waiting import wait_until
-from tests.system.security.new_token_test import BODY, COMMITTED, MISMATCH, PREVIOUS, TokenCase, key_forms, pay
+from tests.system.security.new_token_test import ASYNC, BODY, COMMITTED, MISMATCH, PREVIOUS, TokenCase, key_forms, pay
 
 WAIT = {"action": "wait", "wait": "60s"}
 
@@ -87,6 +87,30 @@ class Rule:
         proxy = self.start()
         self.check_every_form(proxy)
         proxy.assert_logged("their verified callers differ too")
+
+    def test_queued_event_is_acknowledged_to_its_user_only(self):
+        proxy = self.start(**ASYNC)
+        proxies, forms = [proxy, self.peer(proxy)], key_forms()
+        for key, body, target in forms:
+            with self.subTest(key=key):
+                results = [pay(proxies[number % 2], token, key, body, target).summary()
+                           for number, token in enumerate(("alice-1", "alice-2", "bob-1"))]
+                self.assertEqual(results, [(202, None), (202, None), (409, MISMATCH)])
+        self.assert_delivered(len(forms))
+        self.assertEqual([pay(proxy, token).status for token in ("alice-3", "bob-1")], [202, 409])
+        self.assertEqual(self.records(), len(forms))
+
+    def test_concurrent_tokens_of_a_user_queue_one_event(self):
+        proxy = self.start(**ASYNC)
+        proxies = [proxy, self.peer(proxy)]
+
+        def send(number, key):
+            return self.retry_while_in_flight(lambda: pay(proxies[number % 2], f"alice-{number // 2}", key)).status
+
+        with concurrent.futures.ThreadPoolExecutor(6) as clients:
+            for number in range(10):
+                self.assertEqual(list(clients.map(send, range(6), [f"order-{number}"] * 6)), [202] * 6)
+        self.assert_delivered(10)
 
     def test_with_encryption_and_a_large_response(self):
         key_file = pathlib.Path(self.directory, "keys")
@@ -320,7 +344,7 @@ class Comparison(VerifiedCase):
     def test_route_without_guards_is_refused(self):
         self.app = self.upstream(unique_response())
         proxy = self.proxy(self.settings())
-        proxy.reload(self.settings(delivery="async", scope=["route", "caller"]), expect="failure")
+        proxy.reload(self.settings(preset="webhook", **ASYNC), expect="failure")
         proxy.assert_logged("replace caller in the scope")
 
     def test_value_from_another_source_is_another_caller(self):
