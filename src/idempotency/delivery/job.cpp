@@ -25,6 +25,9 @@ using EntityLock = store::LockEntity::Status;
 constexpr std::size_t default_concurrency = 32;
 constexpr milliseconds min_lock_backoff{20};
 constexpr milliseconds max_lock_backoff{500};
+/// An older message can arrive while a job waits for the concurrency limit, so a longer wait is followed by another
+/// lookup. After every wait, that lookup would lower the rate of deliveries to a fast receiver.
+constexpr milliseconds max_unchecked_wait{1'000};
 
 /// Returns how many of the upstream's `connections` for deliveries the request's route may use. The routes have equal
 /// shares, so that a receiver that hangs does not stop the others. A share is at least a quarter, because most routes
@@ -129,12 +132,24 @@ Task<void> DeliveryJob::run_in_order() {
 Task<void> DeliveryJob::send_in_order(std::optional<EntityLock> lock) {
     if (!lock) co_return co_await postpone();
     if (*lock == EntityLock::superseded) co_return co_await drop_superseded();
-    // Only the result under the lock is reliable, because mark_sending() can mark a message for one attempt.
+    const bool is_next = co_await confirm_turn();
+    if (is_next) co_await send();
+}
+
+/// Returns the message to the queue unless it is the next one of its entity. Only the result under the entity lock is
+/// reliable, because mark_sending() can mark a message for one attempt.
+Task<bool> DeliveryJob::confirm_turn() {
     const auto position = co_await find_position();
-    if (!position) co_return co_await postpone();
-    if (position->ahead > 0) co_return co_await wait_in_queue(*position);
+    if (!position) {
+        co_await postpone();
+        co_return false;
+    }
+    if (position->ahead > 0) {
+        co_await wait_in_queue(*position);
+        co_return false;
+    }
     follows_dead_letter_ = position->follows_dead_letter;
-    co_await send();
+    co_return true;
 }
 
 /// Returns nullopt on a store error.
@@ -202,6 +217,7 @@ Task<std::optional<EntityLock>> DeliveryJob::try_lock_entity() {
 }
 
 Task<void> DeliveryJob::send() {
+    const auto started = base::SteadyClock::now();
     // The other half of the pool remains for client requests.
     const auto limit = request_.worker_config.pool(request_.route.upstream).capacity() / 2;
     const auto share = route_share(request_, limit);
@@ -217,6 +233,10 @@ Task<void> DeliveryJob::send() {
     }
     const auto permit = co_await queues_.permits.acquire("upstream " + request_.upstream().name, limit);
     if (!permit) co_return co_await postpone();
+    if (!content_->entity.empty() && base::SteadyClock::now() - started > max_unchecked_wait) {
+        const bool is_next = co_await confirm_turn();
+        if (!is_next) co_return;
+    }
     // A reload during the waits above may have replaced a secret, which the service would then refuse.
     if (queues_.reloaded_config != nullptr && is_delivery_outdated(request_, *queues_.reloaded_config))
         co_return co_await postpone();

@@ -46,6 +46,7 @@ class DeliveryJob {
     Task<void> postpone();
     Task<void> run_in_order();
     Task<std::optional<core::QueuePosition>> find_position();
+    Task<bool> confirm_turn();
     Task<void> wait_in_queue(core::QueuePosition position);
     Task<bool> wake(core::WakeUp wake_up);
     Task<std::optional<store::LockEntity::Status>> try_lock_entity();

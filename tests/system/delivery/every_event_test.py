@@ -11,7 +11,7 @@ from tests.harness.cases import OnPostgres, on_both_stores
 from tests.harness.http import response_bytes
 from tests.harness.records_case import RecordsCase
 from tests.harness.upstream import Gate
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import let_time_pass, wait_until
 
 RETRY = {"delivery": "async", "unknown_outcome": "retry"}
 ORDER = {**RETRY, "order": {"entity": "json:/id", "sequence": "json:/version"}, "completer": {"backoff": "30m..30m"}}
@@ -112,6 +112,17 @@ class ArrivalInOrder(QueueCase):
         self.reload_headers(proxy, "new")
         self.send_queues([proxy], 3, [4])
         self.assert_all_in_order(proxy, 3, 5)
+
+    @pytest.mark.ci
+    def test_older_event_precedes_a_newer_one_that_waits_for_the_concurrency_limit(self):
+        proxy = self.start({"completer": {"concurrency": 1}})
+        self.send(proxy, 0, 0)
+        self.receiver.wait_for(1)
+        self.send(proxy, 1, 1)
+        let_time_pass(2, "the newer event locks its entity, and waits for more than a second")
+        self.send(proxy, 1, 0)
+        self.send(proxy, 0, 1)
+        self.assert_all_in_order(proxy, 2, 2)
 
     @pytest.mark.ci
     def test_route_that_sends_each_event_once(self):
