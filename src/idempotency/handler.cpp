@@ -13,8 +13,10 @@ namespace {
 /// Responds to a request that has no attempt of its own.
 Task<void> respond_without_attempt(Engine& engine, proxy::RequestContext& request, const proxy::BufferedBody& body,
                                    Reply& reply) {
-    if (std::holds_alternative<Bypass>(reply)) return proxy::passthrough(request, &body);
-    return respond(request, engine.store, reply);
+    if (!std::holds_alternative<Bypass>(reply)) return respond(request, engine.store, reply);
+    if (request.snapshot().closed_routes()->refuses_keyless(request.route_index, request.head()))
+        return request.reject(proxy::rejection(core::ProblemKind::route_changed));
+    return proxy::passthrough(request, &body);
 }
 
 /// Forwards a request on a route with `mode: observe`, and reports it to the observer. General errors, such as an

@@ -34,6 +34,17 @@ class ClosedRoutes {
         return std::nullopt;
     }
 
+    /// Returns true if a request without a key must be refused, because it may be the retry of a request whose key came
+    /// from a source that the route at `index` no longer reads.
+    bool refuses_keyless(std::size_t index, const http::RequestHead& head) const {
+        if (is_open_) return false;
+        const std::lock_guard lock(mutex_);
+        const auto refuses = [&](const auto& each) {
+            return each.may_have_previous_key(head) && each.affects(index, head);
+        };
+        return conflicts_ && std::ranges::any_of(*conflicts_, refuses);
+    }
+
     /// Returns true once the routes have been compared with those in the store.
     bool is_checked() const {
         const std::lock_guard lock(mutex_);

@@ -27,15 +27,29 @@ std::string describe_changes(const SettingChanges& changes) {
     });
 }
 
-/// Describes a change of `key.from` and its effect on retries.
-std::string key_source_warning(const RouteIdentity& previous, const RouteIdentity& next) {
+/// Returns the entries of `key.from` that only `previous` has.
+std::vector<std::string> removed_sources(const RouteIdentity& previous, const RouteIdentity& next) {
     auto removed = previous.keys.sources;
     std::erase_if(removed, [&](const auto& source) { return std::ranges::count(next.keys.sources, source) > 0; });
-    if (removed.empty()) return "reads key.from in another order, so a retry that has several keys can execute again";
+    return removed;
+}
+
+/// Returns true if `key.from` of `previous` begins with that of `next`.
+bool begins_with_sources(const RouteIdentity& previous, const RouteIdentity& next) {
+    return std::ranges::mismatch(previous.keys.sources, next.keys.sources).in2 == next.keys.sources.end();
+}
+
+/// Describes the effect of a shortened `key.from` on retries.
+std::string key_source_warning(const RouteIdentity& previous, const RouteIdentity& next) {
     return fmt::format(
         "no longer has {} in key.from, so a retry that relies on a removed source receives 400 if it now lacks a "
         "required key, and otherwise executes again",
-        fmt::join(removed, " or "));
+        fmt::join(removed_sources(previous, next), " or "));
+}
+
+std::string_view key_source_remedy(const SettingChanges& changes) {
+    if (changes.size() != 1 || changes.front().setting != IdentitySetting::key_sources) return {};
+    return " (to keep the keys, list the new sources after the previous ones in key.from.any)";
 }
 
 /// Returns advice for a store that `oncegate proxy` or a shipped file wrote when their scope still had `route`.
@@ -146,7 +160,8 @@ class ChangeFinder {
             ++examples_with_record_;
             return;
         }
-        if (changes.back().setting == IdentitySetting::key_sources) {
+        // The rollback of an appended key source must not be refused.
+        if (changes.back().setting == IdentitySetting::key_sources && begins_with_sources(stored_, *next)) {
             warnings_.try_emplace(Loss::key_source, fmt::format("{} {}", example, key_source_warning(stored_, *next)));
             if (changes.size() == 1) return;
         }
@@ -157,8 +172,11 @@ class ChangeFinder {
                                   fmt::format("{} uses a different {}, so its retries execute again", example, effect));
             return;
         }
-        if (change_.refusal.empty())
-            change_.refusal = fmt::format("{} would use a different {}{}", example, effect, scope_remedy(changes));
+        if (change_.refusal.empty()) {
+            change_.refusal = fmt::format("{} would use a different {}{}{}", example, effect, scope_remedy(changes),
+                                          key_source_remedy(changes));
+        }
+        for (auto& source : removed_sources(stored_, *next)) change_.removed_sources.insert(std::move(source));
         change_.routes.insert(static_cast<std::size_t>(next - &next_[0]));
         refused_.push_back(changes);
     }
@@ -252,6 +270,14 @@ std::optional<http::RouteMatch> slash_variant(http::RouteMatch match) {
 
 IdentityChange find_identity_change(const RouteIdentity& stored, const IndexedRoutes& next) {
     return ChangeFinder(stored, next).find();
+}
+
+bool RouteConflict::may_have_previous_key(const http::RequestHead& head) const {
+    return std::ranges::any_of(change.removed_sources, [&](std::string_view source) {
+        // Only a plain header name is tested. For any other source, every request may have the key.
+        const bool is_header = base::take_until(source, ':') == "header" && base::is_token(source);
+        return !is_header || head.fields.contains(source);
+    });
 }
 
 bool RouteConflict::affects(std::size_t index, const http::RequestHead& head) const {

@@ -13,12 +13,13 @@ namespace oncegate::routing {
 /// How a configuration separates retries from the records of a stored route. Each text has an example request, and is
 /// empty if there is no such change.
 struct IdentityChange {
-    std::string refusal;            ///< The route ID, the scope or the normalization of keys differs.
+    std::string refusal;            ///< The route ID, the scope, or the source or normalization of keys differs.
     std::set<std::size_t> routes;   ///< The indexes of the new routes to which `refusal` applies.
     bool keeps_other_keys = false;  ///< The stored route also has requests that still find their records.
+    std::set<std::string> removed_sources;  ///< The stored entries of `key.from` that one of `routes` lacks.
     /// The entry of `store.abandon_keys` for `refusal`. It depends neither on the database nor on unrelated settings.
     std::string acknowledgment;
-    std::string warning;     ///< The route has lost some of its requests or a key source.
+    std::string warning;     ///< The route has lost some of its requests or its last key sources.
     std::string suspension;  ///< Some of its requests use a route with `mode: observe` or `mode: off`.
     std::string removal;     ///< The ID is no longer configured, and none of its requests has a policy.
     /// The ID is no longer configured, and other routes find the records of all its requests, as after a rename.
@@ -42,6 +43,8 @@ struct RouteConflict {
 
     /// Returns true if the request, which now uses the route at `index`, may have a record on the stored route.
     bool affects(std::size_t index, const http::RequestHead& head) const;
+    /// Returns true if a request without a key may have had one on the stored route.
+    bool may_have_previous_key(const http::RequestHead& head) const;
 };
 
 }  // namespace oncegate::routing

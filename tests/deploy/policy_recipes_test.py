@@ -311,7 +311,7 @@ class Form(RecipeCase):
     def test_route_can_be_added_to_a_running_proxy(self):
         self.start([self.GENERAL_ROUTE])
         self.expect(EXECUTED, "k")
-        self.reload([*self.routes(), self.GENERAL_ROUTE])
+        self.instance.reload_abandoning_keys({**self.config(self.app), "routes": [*self.routes(), self.GENERAL_ROUTE]})
         self.expect(REPLAYED, "k")
         form_id = uuid.uuid4()
         self.assertEqual([self.submit(form_id).receive().replayed for _ in range(2)], [False, True])
@@ -496,5 +496,5 @@ class CompoundKey(RecipeCase):
         self.start(self.reversed_routes())
         self.expect(EXECUTED, body=body)
         self.expect(REPLAYED, body=body)
-        self.reload(self.routes())
+        self.instance.reload_abandoning_keys({**self.config(self.app), "routes": self.routes()})
         self.expect(EXECUTED, body=body)

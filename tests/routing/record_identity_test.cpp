@@ -83,7 +83,7 @@ TEST_CASE("the signature matters only if its content is the key") {
     const core::KeyLocation content{core::KeyLocation::Kind::signed_content, ""};
     const core::KeyLocation header{core::KeyLocation::Kind::header, "K"};
     CHECK(refuses(change(make(content, "{body}"), make(content, "v1:{body}")), "signature"));
-    CHECK(only_warns(change(make(content, "{body}"), make(header, "{body}")), "key.from"));
+    CHECK(refuses(change(make(content, "{body}"), make(header, "{body}")), "key.from"));
     CHECK(is_accepted(change(make(header, "{body}"), make(header, ""))));
 }
 
@@ -114,12 +114,10 @@ TEST_CASE("a route that takes requests from a stored route is the one that is af
     CHECK(change_of({keyed()}, {keyed("scope: [route]", "name: all", "path: /**")}).routes == std::set<std::size_t>{0});
 }
 
-TEST_CASE("a change that takes requests or a key source from a route only causes a warning") {
+TEST_CASE("a change that takes requests or the last key source from a route only causes a warning") {
     const auto from = [](const std::string& source) { return keyed("scope: [route], key: { from: " + source + " }"); };
     const auto matching = [](const std::string& match) { return keyed("scope: [route]", "name: pay", match); };
     const auto [before, after, text] = GENERATE_COPY(table<std::string, std::string, std::string>({
-        {keyed(), from("'header:X-Key'"), "key.from"},
-        {keyed(), from("{ any: ['header:K', 'header:Idempotency-Key'] }"), "key.from"},
         {from("{ any: ['header:Idempotency-Key', 'header:K'] }"), keyed(), "key.from"},
         {matching("path: /pay/**, methods: [POST, PUT]"), matching("path: /pay/**, methods: [POST]"), "PUT /pay"},
         {keyed(), matching("path: /pay"), "no idempotency policy"},
@@ -129,6 +127,22 @@ TEST_CASE("a change that takes requests or a key source from a route only causes
     CAPTURE(before, after);
     CHECK(only_warns(change_of({before, rest}, {after, rest}), text));
     CHECK(only_warns(change_of({before}, {after}), text));
+}
+
+TEST_CASE("a change of key sources is refused unless one list begins with the other") {
+    const auto from = [](const std::string& list) { return keyed("key: { from: { any: [" + list + "] } }"); };
+    const auto [before, after] = GENERATE(table<std::string, std::string>({
+        {"'header:A'", "'json:/id'"},
+        {"'header:A'", "'header:B', 'header:A'"},
+        {"'header:A', 'header:B'", "'header:B', 'header:A'"},
+        {"'header:A', 'header:B'", "'header:B'"},
+        {"'header:A', 'header:B'", "'header:A', 'header:C'"},
+        {"'header:A'", "{ all: ['header:A', 'header:B'] }"},
+    }));
+    CAPTURE(before, after);
+    const auto found = change_of({from(before)}, {from(after)});
+    CHECK(refuses(found, "key.from"));
+    CHECK(found.warning.empty());
 }
 
 TEST_CASE("requests that move to another route are refused, unless the route has only lost a method or its policy") {

@@ -50,7 +50,8 @@ class Comparison(CheckCase):
         self.assert_accepted(permitted := self.check(NEW_SCOPE, abandon_keys=[entry]))
         self.assertIn(f"permits the change {entry}", permitted.stderr)
         self.assert_accepted(self.check())  # The previous command has not stored the new scope.
-        self.assert_accepted(warned := self.check({"key": {"from": "header:X-Key"}}))
+        proxy.reload(self.config(self.app, {"key": {"from": {"any": ["header:Idempotency-Key", "header:X-Key"]}}}))
+        self.assert_accepted(warned := self.check())
         self.assertIn("warning: route 'pay' has changed", warned.stderr)
 
 
