@@ -19,6 +19,7 @@
 #include "store/postgres/client/binary.hpp"
 #include "store/postgres/client/connection.hpp"
 #include "store/postgres/sql/statements.hpp"
+#include "store/postgres/vacuum_lock.hpp"
 
 namespace oncegate::store {
 namespace {
@@ -182,6 +183,11 @@ StoreResult<FoundSchema> run_migrations(BlockingPg& database, const std::string&
         if (const auto status = database.status(); !status) return with_remedy(status.error());
     } else if (auto usable = check_version(*found); !usable) {
         return usable.error();
+    }
+    // These waits precede all changes, because an earlier change could already block claims.
+    for (const auto& migration : postgres_migrations()) {
+        if (found->has_tables && migration.version > found->version)
+            lock_against_vacuum(database, migration.sql, migration_timeout);
     }
     for (const auto& migration : postgres_migrations()) {
         if (migration.version <= found->version) continue;
