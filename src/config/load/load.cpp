@@ -4,6 +4,7 @@
 
 #include "base/text/file.hpp"
 #include "config/load/sections.hpp"
+#include "config/yaml/pasted_text.hpp"
 
 namespace oncegate::config {
 
@@ -105,6 +106,7 @@ LoadResult load_with_rules(std::string_view yaml, const std::string& file_name, 
             if (errors.count() == 0) apply_transport_defaults(*root, rules, config);
         }
     }
+    explain_unusual_spaces(yaml, errors);
     LoadResult result;
     result.errors = errors.sorted(file_name);
     if (result.errors.empty()) result.config = std::move(config);

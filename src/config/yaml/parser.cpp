@@ -12,6 +12,7 @@
 
 #include "base/text/ascii.hpp"
 #include "config/schema/definition.hpp"
+#include "config/yaml/pasted_text.hpp"
 
 namespace oncegate::config {
 
@@ -369,6 +370,7 @@ Result<std::string, Error> substitute(std::string_view text, const Environment& 
 }
 
 std::optional<Node> parse_yaml(std::string_view yaml, const Environment& environment, Diagnostics& errors) {
+    if (!check_lines(yaml, errors)) return std::nullopt;
     auto root = parse_tree(yaml, max_nodes, Tags::rejected, errors);
     if (!root) return std::nullopt;
     assign_paths(*root, "");
