@@ -1,26 +1,15 @@
 #include "http/cookie.hpp"
 
 #include <algorithm>
-#include <ctime>
 #include <optional>
 #include <string>
 
 #include "base/text/ascii.hpp"
+#include "http/field_values.hpp"
 
 namespace oncegate::http {
 
 namespace {
-
-/// Parses the date of an Expires attribute. Servers also write hyphens, two-digit years and the format of asctime().
-std::optional<std::int64_t> parse_cookie_date(std::string_view attribute) {
-    std::string text(attribute);
-    std::ranges::replace(text, '-', ' ');
-    for (const auto* format : {"%a, %d %b %y %T", "%a, %d %b %Y %T", "%a %b %d %T %Y"}) {
-        std::tm time{};
-        if (::strptime(text.c_str(), format, &time) != nullptr) return ::timegm(&time);
-    }
-    return std::nullopt;
-}
 
 bool has_expired(std::string_view attributes, std::int64_t now_seconds) {
     std::optional<std::int64_t> max_age;
@@ -29,7 +18,7 @@ bool has_expired(std::string_view attributes, std::int64_t now_seconds) {
         auto value = base::take_until(attributes, ';');
         const auto name = base::trim_ows(base::take_until(value, '='));
         if (base::iequals(name, "Max-Age")) max_age = base::parse_integer<std::int64_t>(base::trim_ows(value));
-        if (base::iequals(name, "Expires")) expires = parse_cookie_date(base::trim_ows(value));
+        if (base::iequals(name, "Expires")) expires = parse_http_date(base::trim_ows(value));
     }
     return max_age ? *max_age <= 0 : expires && *expires <= now_seconds;
 }

@@ -3,6 +3,9 @@
 #include <fmt/chrono.h>
 
 #include <algorithm>
+#include <ctime>
+
+#include "base/clock.hpp"
 
 namespace oncegate::http {
 
@@ -67,10 +70,26 @@ std::string http_date(std::int64_t unix_seconds) {
     return fmt::format("{:%a, %d %b %Y %H:%M:%S} GMT", fmt::gmtime(unix_seconds));
 }
 
+std::optional<std::int64_t> parse_http_date(std::string_view value) {
+    std::string text(value);
+    std::ranges::replace(text, '-', ' ');
+    for (const auto* format : {"%a, %d %b %y %T", "%a, %d %b %Y %T", "%a %b %d %T %Y"}) {
+        std::tm time{};
+        if (::strptime(text.c_str(), format, &time) != nullptr) return ::timegm(&time);
+    }
+    return std::nullopt;
+}
+
 std::chrono::seconds retry_after(const Fields& fields) {
-    constexpr std::chrono::seconds max_delay = std::chrono::hours(24);
-    const auto seconds = base::parse_integer<std::uint32_t>(fields.find("Retry-After").value_or("")).value_or(0);
-    return std::min(std::chrono::seconds(seconds), max_delay);
+    using std::chrono::seconds;
+    constexpr seconds max_delay = std::chrono::hours(24);
+    const auto value = fields.find("Retry-After");
+    if (!value) return seconds(0);
+    if (const auto delay = base::parse_integer<std::uint32_t>(*value)) return std::min(seconds(*delay), max_delay);
+    const auto until = parse_http_date(*value);
+    if (!until) return seconds(0);
+    const auto now = parse_http_date(fields.find("Date").value_or("")).value_or(base::unix_time_ms() / 1000);
+    return std::clamp(seconds(*until - now), seconds(0), max_delay);
 }
 
 }  // namespace oncegate::http

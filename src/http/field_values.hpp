@@ -60,9 +60,12 @@ std::optional<std::string> take_quoted_string(std::string_view& text);
 /// Formats a Unix time as an HTTP date, such as "Thu, 01 Jan 1970 00:00:00 GMT" (RFC 9110, section 5.6.7).
 std::string http_date(std::int64_t unix_seconds);
 
+/// Converts an HTTP date to a Unix time. It also accepts hyphens, two-digit years and the format of asctime().
+std::optional<std::int64_t> parse_http_date(std::string_view value);
+
 /// Returns the Retry-After delay (RFC 9110, section 10.2.3), capped at 24 hours. Returns zero if the header is missing
-/// or invalid. Also returns zero if the header contains a date instead of a number of seconds, because the sender's
-/// clock may differ from the local clock.
+/// or invalid. A date is compared with the Date header if there is one, because the sender's clock may differ from the
+/// local clock.
 std::chrono::seconds retry_after(const Fields& fields);
 
 /// Returns true if Content-Type is that of server-sent events.

@@ -1,7 +1,9 @@
 """Tests OTLP span export: parent spans, replay links, sampling and collector failures."""
 
+import email.utils
 import os
 import threading
+import time
 import types
 from unittest import mock
 
@@ -204,9 +206,15 @@ class CollectorFailures(TracingCase):
         self.assertEqual(len(collector.requests(1)), 1)
 
     def test_retry_after_also_delays_later_batches(self):
+        self.check_retry_after("600")
+
+    def test_retry_after_can_be_a_date(self):
+        self.check_retry_after(email.utils.formatdate(time.time() + 600, usegmt=True))
+
+    def check_retry_after(self, value):
         collector = self.collector()
         _, proxy = self.setup_traced(collector)
-        collector.headers = {"Retry-After": "600"}
+        collector.headers = {"Retry-After": value}
         collector.queued_statuses.extend([429] * 10)
         proxy.request("GET", "/plain")
         wait_until(lambda: self.span_counter("dropped")() == 2, "the first batch is dropped")
