@@ -105,7 +105,7 @@ class ApiReader {
             for (const auto& scheme : schemes.entries) read_scheme(scheme.key, resolve(scheme.value));
             if (schemes.entries.empty())
                 note("scope: no security scheme is declared; the Authorization header is assumed to name the caller");
-            check_security(root_);
+            check_security(root_, "the document");
             for (const auto& path : get(root_, "paths", Kind::mapping).entries) read_path(path);
             if (!get(root_, "webhooks", Kind::mapping).entries.empty())
                 note("routes: webhooks are ignored because the API sends them; a receiver can use preset: webhook");
@@ -234,11 +234,14 @@ class ApiReader {
         }
     }
 
-    void check_security(const Node& owner) {
+    void check_security(const Node& owner, const std::string& owner_name) {
         for (const auto& requirement : get(owner, "security", Kind::list).items) {
             for (const auto& entry : resolve(requirement).entries) {
-                if (!schemes_.contains(entry.key))
-                    errors_.add(entry.location, "the security scheme '{}' is not defined", printable(entry.key));
+                if (schemes_.contains(entry.key)) continue;
+                note(
+                    "scope: {} names the undefined security scheme {}; add its credential to the scope, unless it is "
+                    "the Authorization header",
+                    owner_name, entry.key);
             }
         }
     }
@@ -390,7 +393,7 @@ class ApiReader {
         for (const auto method : write_methods) {
             const auto& operation = get(item, base::to_lower(method), Kind::mapping);
             if (&operation == &absent) continue;
-            check_security(operation);
+            check_security(operation, fmt::format("{} {}", method, path.key));
             const auto key = read_operation_key(item, operation);
             std::size_t length = path.key.size();
             for (const auto& source : key.sources) length += sizeof(std::string) + source.size();

@@ -199,6 +199,12 @@ class Swagger(InitCase):
 
 
 class InvalidDocuments(InitCase):
+    def test_undefined_security_scheme_only_causes_a_note(self):
+        self.serve(document({"/pay": {**REQUIRED_HEADER, "security": [{"other": []}]}}, security=[{"all": []}]))
+        self.assertIn("POST /pay names the undefined security scheme other", self.not_derived)
+        self.assertIn("the document names the undefined security scheme all", self.not_derived)
+        self.assertEqual(self.outcome("/pay"), "key-missing")
+
     def test_error_has_the_position(self):
         start = "openapi: 3.0.3\npaths:\n"
         for text, position, words in (
@@ -213,7 +219,6 @@ class InvalidDocuments(InitCase):
             (start + "  a: {}\n", "3:3", "must start with '/'"),
             (start + "  /a: {$ref: '#/missing'}\n", "3:14", "does not exist"),
             (start + "  /a: {$ref: '#/paths/~1a'}\n", "3:14", "circular"),
-            (start + "  /a: {post: {security: [{other: []}]}}\n", "3:27", "'other' is not defined"),
             ("a0: &a0 x\n" + "".join(f"a{n + 1}: &a{n + 1} [*a{n}, *a{n}, *a{n}, *a{n}]\n" for n in range(20)),
              r"\d+:\d+", "too large"),
         ):
