@@ -5,6 +5,7 @@
 #include "idempotency/late_response.hpp"
 #include "idempotency/lookup/lookup.hpp"
 #include "proxy/passthrough.hpp"
+#include "telemetry/logged_labels.hpp"
 
 namespace oncegate::idempotency {
 
@@ -32,6 +33,13 @@ Task<void> observe_and_forward(proxy::RequestContext& request, const proxy::Buff
         observer->count_would_be(outcome);
     }
     return proxy::passthrough(request, &body);
+}
+
+/// Sets the labels of the access log line. They are read from the request, because a cached record has none.
+Task<void> note_labels(KeyedRequest& keyed) {
+    // A failure must not prevent a replay. A claim reads the body again, and reports the error.
+    if (needs_description(keyed)) co_await describe_body(keyed);
+    keyed.request.info.labels = telemetry::logged_labels(keyed.request.config().log, summarize(keyed));
 }
 
 /// Returns true if the client loses nothing by missing the response, because its retry is replayed or executed.
@@ -86,6 +94,8 @@ Task<void> handle(Engine& engine, proxy::RequestContext& request, proxy::Buffere
     if (auto* reply = std::get_if<Reply>(&identified))
         co_return co_await respond_without_attempt(engine, request, body, *reply);
     auto& keyed = std::get<KeyedRequest>(identified);
+    if (telemetry::logs_labels(request.config().log) && !request.route.policy->record.labels.empty())
+        co_await note_labels(keyed);
     if (needs_lookup(request)) co_await look_up_user(engine, keyed);
 
     auto acquired = co_await acquire(engine, keyed);

@@ -27,6 +27,12 @@ std::string format_ms(std::chrono::nanoseconds duration) {
     return fmt::format(FMT_COMPILE("{}.{:03}"), us / 1000, us % 1000);
 }
 
+void append_json_labels(std::string& out, const std::vector<core::Label>& labels) {
+    out.append(R"(,"labels":{)");
+    for (const auto& label : labels) out.append(json_string(label.name) + ':' + json_string(label.value) + ',');
+    out.back() = '}';
+}
+
 std::string_view or_dash(std::string_view text) { return text.empty() ? "-" : text; }
 
 }  // namespace
@@ -39,6 +45,7 @@ void append_json_line(std::string& out, const RequestInfo& info, std::int64_t un
                    base::format_time(unix_ms), json_string(info.route), info.method, json_string(info.path),
                    info.status, name_of(info.outcome), info.key_hash);
     if (!info.key.empty()) out.append(R"(,"key":)").append(json_string(info.key));
+    if (!info.labels.empty()) append_json_labels(out, info.labels);
     fmt::format_to(to, FMT_COMPILE(R"(,"fingerprint":"{}","attempt":{},"replayed":{})"), info.fingerprint, info.attempt,
                    info.replayed);
     if (info.grpc_status) out.append(R"(,"grpc_status":)").append(std::to_string(*info.grpc_status));
@@ -65,6 +72,7 @@ void append_text_line(std::string& out, const RequestInfo& info, std::int64_t un
     if (!info.repeat.empty()) out.append(" repeat=").append(info.repeat);
     fmt::format_to(to, FMT_COMPILE(" route={} key_hash={}"), or_dash(info.route), or_dash(info.key_hash));
     if (!info.key.empty()) out.append(" key=").append(json_string(info.key));
+    for (const auto& label : info.labels) out.append(" label." + label.name + '=' + json_string(label.value));
     fmt::format_to(to, FMT_COMPILE(" attempt={} in={} out={} ms={} trace_id={}"), info.attempt, info.bytes_in,
                    info.bytes_out, format_ms(info.total), info.tracing.span.trace());
 }

@@ -7,7 +7,9 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
+#include "core/record/summary.hpp"
 #include "telemetry/labels.hpp"
 #include "telemetry/timings.hpp"
 #include "telemetry/trace_context.hpp"
@@ -41,6 +43,7 @@ struct RequestInfo {
     Timings authorization;
     Tracing tracing;
     std::string client;
+    std::vector<core::Label> labels;   ///< Set only with `log.keys: plain`.
     std::string differing_credential;  ///< The name that caused a credentials mismatch, such as "cookie:session".
     std::string rejection;             ///< Why Oncegate refused or failed the request, or empty.
 };

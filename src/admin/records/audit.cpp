@@ -3,6 +3,8 @@
 #include <boost/json/serialize.hpp>
 #include <utility>
 
+#include "telemetry/logged_labels.hpp"
+
 namespace oncegate::admin {
 
 namespace json = boost::json;
@@ -17,6 +19,10 @@ Response write_audit(const Request& request, const AuditEvent& event, AuditResul
     json::object line{{"action", event.action}, {"record", event.record}};
     if (!event.key_hash.empty()) line["key_hash"] = event.key_hash;
     if (!event.route.empty()) line["route"] = event.route;
+    json::object labels;
+    for (const auto& label : telemetry::logged_labels(request.services.status.config()->log, event.summary))
+        labels[label.name] = label.value;
+    if (!labels.empty()) line["labels"] = std::move(labels);
     line["outcome"] = result.outcome;
     line["reason"] = event.reason;
     if (!event.actor.empty()) line["actor"] = event.actor;

@@ -1,6 +1,6 @@
 #pragma once
 // The audit log. Every requested change of a record writes one line to the error log, regardless of its result and of
-// log.level. The line never contains the idempotency key.
+// log.level. The line has no idempotency key, except in a label, and has labels only with `log.keys: plain`.
 
 #include <string>
 #include <string_view>
@@ -18,6 +18,7 @@ struct AuditEvent {
     std::string record{};
     std::string key_hash{};
     std::string route{};
+    std::string summary{};  ///< The stored summary of the record, which has its labels.
 };
 
 /// Reads the required member `reason` and the optional member `actor`.

@@ -5,6 +5,7 @@
 
 #include "admin/records/lookup.hpp"
 #include "core/credentials/binding.hpp"
+#include "core/record/retry_schedule.hpp"
 #include "core/record/summary.hpp"
 #include "routing/selection.hpp"
 
@@ -38,6 +39,16 @@ const config::Route* first_of_pair(const config::Config& config, const config::R
 }
 
 }  // namespace
+
+bool delivers(const config::Route& route, const core::Record& record) {
+    return route.id() == record.route && route.policy && route.policy->stores_requests();
+}
+
+bool allows_duplicates(const config::Config& config, const core::Record& record) {
+    return std::ranges::any_of(config.routes, [&](const config::Route& found) {
+        return delivers(found, record) && !core::sends_once(*found.policy, record.fingerprint);
+    });
+}
 
 RecordRoutes::RecordRoutes(std::shared_ptr<const config::Config> config) : config_(std::move(config)) {}
 

@@ -14,9 +14,18 @@
 
 namespace oncegate::admin {
 
+/// Returns true if `route` delivers the stored request of `record`.
+bool delivers(const config::Route& route, const core::Record& record);
+
+/// Returns true if the route's current policy allows resending a request that may have been executed. Returns false if
+/// the route is not configured, because it could be added again with a policy that forbids duplicates.
+bool allows_duplicates(const config::Config& config, const core::Record& record);
+
 class RecordRoutes {
  public:
     explicit RecordRoutes(std::shared_ptr<const config::Config> config);
+
+    const config::Config& config() const { return *config_; }
 
     /// Returns the name of the record's route, or the record's route ID if there is not exactly one such route.
     std::string name_of(const core::Record& record) const;

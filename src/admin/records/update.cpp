@@ -12,9 +12,9 @@
 #include "admin/records/audit.hpp"
 #include "admin/records/json.hpp"
 #include "admin/records/lookup.hpp"
+#include "admin/records/routes.hpp"
 #include "admin/records/supplied_response.hpp"
 #include "core/record/owner_token.hpp"
-#include "core/record/retry_schedule.hpp"
 #include "idempotency/claim.hpp"
 #include "idempotency/conflict/guard_removal.hpp"
 
@@ -190,6 +190,7 @@ Task<Result<Target, AuditResult>> load_target(store::Store& store, core::RecordI
     if (!*found) co_return not_found();
     const Record& record = **found;
     event.route = record.route;
+    event.summary = record.summary;
     const auto details = co_await load_details(store, record, Detail::summary);
     if (details.has_error()) co_return failed(details.error(), StoreAccess::read);
     const auto state = display_state(record, *details);
@@ -252,18 +253,6 @@ Task<AuditResult> try_resolve(const Services& services, const Target& target, co
     const idempotency::Ending give_back = idempotency::GiveBack();
     if (outcome.has_error()) co_await claim->end(give_back);
     co_return audit_result(outcome, target, "completed");
-}
-
-bool delivers(const config::Route& route, const core::Record& record) {
-    return route.id() == record.route && route.policy && route.policy->stores_requests();
-}
-
-/// Returns true if the route's current policy allows resending a request that may have been executed. Returns false if
-/// the route is not configured, because it could be added again with a policy that forbids duplicates.
-bool allows_duplicates(const config::Config& config, const core::Record& record) {
-    return std::ranges::any_of(config.routes, [&](const config::Route& found) {
-        return delivers(found, record) && !core::sends_once(*found.policy, record.fingerprint);
-    });
 }
 
 bool read_allow_duplicate(JsonBody& body) { return body.flag("maybe_executed"); }

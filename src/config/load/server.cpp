@@ -257,7 +257,7 @@ constexpr Setting<Log> log_settings[] = {
     {"format", choice<&Log::format, Log::Format::json, Log::Format::text>("json text"),
      "The format of the access log and the error log."},
     {"keys", choice<&Log::keys, Log::Keys::hash, Log::Keys::plain>("hash plain"),
-     "Whether the access log contains only a hash of each idempotency key or also the key itself."},
+     "Whether the access log contains only a hash of each idempotency key, or also the key and the labels."},
     {"access", member<&Log::access>(), boolean, "Whether to write the access log."},
 };
 
