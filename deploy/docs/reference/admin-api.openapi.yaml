@@ -703,7 +703,7 @@ components:
         credential: {type: string}
     Record:
       type: object
-      description: Lists omit headers, trailers and body.
+      description: Lists omit async, headers, trailers and body.
       required: [id, key_hash, route, state, cause, reason, attempt, request, labels, created_at, lease_until,
                  completed_at, expires_at, fingerprint, operation_id, trace_id, delivery, release_effects, status,
                  body_bytes]
@@ -743,12 +743,15 @@ components:
         trace_id: {type: [string, "null"]}
         delivery:
           type: [object, "null"]
-          required: [attempts, next_attempt_at, reason, maybe_executed]
+          required: [attempts, next_attempt_at, cause, reason, maybe_executed, needs_consent]
           properties:
             attempts: {type: integer, description: The attempts that count toward completer.attempts.}
             next_attempt_at: {type: [string, "null"], format: date-time}
+            cause: {type: [string, "null"], description: Why the request is queued or is a dead letter.}
             reason: {type: [string, "null"]}
             maybe_executed: {type: boolean}
+            needs_consent: {type: boolean, description: A redelivery is refused unless it sets maybe_executed.}
+        async: {const: true, description: "Present on a route with delivery: async, where a retry is acknowledged."}
         release_effects:
           type: array
           description: >-

@@ -1,6 +1,6 @@
 // The dialogs that change records. A change applies only if the record is still as the operator saw it.
 import { change_record, list_records } from './api.js';
-import { $, $$, fill, format_count, make, plural, words } from './dom.js';
+import { $, $$, fill, format_count, is_incomplete, make, plural, words } from './dom.js';
 import {
   describe_progress, describe_unreadable, make_identifiers, make_record_table, request_line,
 } from './record_table.js';
@@ -10,7 +10,7 @@ const actions = {
   release: { verb: 'Release', noun: 'key', done: 'released' },
   resolve: {
     verb: 'Resolve', noun: 'record', done: 'resolved',
-    warning: 'All retries will receive this response. The response cannot be edited afterwards.',
+    warning: 'This becomes the recorded response. It cannot be edited afterwards.',
   },
   redeliver: {
     verb: 'Redeliver', noun: 'request', done: 'queued for delivery',
@@ -27,15 +27,20 @@ const release_warnings = {
     + 'credentials or content.',
 };
 
+const duplicate_warning = 'The upstream may already have executed a selected request whose route allows duplicates, so '
+  + 'it is sent in any case.';
+
 function warnings_for(action, records) {
+  const allows_duplicate = ({ delivery }) => delivery.maybe_executed && !delivery.needs_consent;
+  if (action === 'redeliver' && records.some(allows_duplicate)) return [actions[action].warning, duplicate_warning];
   if (action !== 'release') return [actions[action].warning];
   const effects = records.flatMap((record) => record.release_effects);
   return Object.entries(release_warnings).filter(([effect]) => effects.includes(effect)).map(([, text]) => text);
 }
 
-function show_warning(dialog, action, records) {
-  fill($('.warning', dialog), warnings_for(action, records).join(' '));
-  $('.check', dialog).hidden = action !== 'redeliver' || !records.some((record) => record.delivery.maybe_executed);
+function show_warning(dialog, action, records, first_warnings = []) {
+  fill($('.warning', dialog), [...first_warnings, ...warnings_for(action, records)].join(' '));
+  $('.check', dialog).hidden = action !== 'redeliver' || !records.some((record) => record.delivery.needs_consent);
 }
 
 /**
@@ -121,6 +126,13 @@ function is_eligible(action, record, filter) {
   return record.state === 'unknown' || filter.get('state') === record.state;
 }
 
+/** Returns whether a condition of a filter has only the stored beginning of a value, as the link of a long label does. */
+const has_incomplete_value = ([name, value]) => ['label', 'search', 'request_id'].includes(name)
+  && is_incomplete(name === 'label' ? value.slice(value.indexOf('=') + 1) : value);
+
+const incomplete_warning = 'A value in the filter is incomplete, because a record stores only its beginning. Other '
+  + 'requests whose value has the same beginning are selected too, so check each record.';
+
 /** Shows the parts of the bulk dialog that belong to a stage: 'listing', 'preview', 'running' or 'finished'. */
 function show_stage(dialog, stage) {
   $('.warning', dialog).hidden = $('fieldset', dialog).hidden = $('[type=submit]', dialog).hidden = stage !== 'preview';
@@ -157,7 +169,7 @@ async function show_preview(dialog, action, filter, run) {
   const Result = ({ delivery }) =>
     make('td.outcome', delivery?.maybe_executed ? 'pending; may have executed' : 'pending');
   fill($('.scroll', dialog), make_record_table(selected, ['Request', 'Labels', 'State', 'Created'], { Result }));
-  show_warning(dialog, action, selected);
+  show_warning(dialog, action, selected, [...filter].some(has_incomplete_value) ? [incomplete_warning] : []);
   const count = String(selected.length);
   fill($('.prompt', dialog), `Type ${count} to confirm`);
   const submit = $('[type=submit]', dialog);
@@ -200,7 +212,8 @@ export async function start_bulk_change(action, list_filter) {
   const filter = new URLSearchParams([...list_filter].map(([name, value]) => [name === 'q' ? 'search' : name, value]));
   const dialog = $('#bulk');
   const run = { stopped: false, finished: null };
-  const conditions = [...filter].map(([name, value]) => make('span.label', [make('span', `${words(name)}: `), value]));
+  const conditions = [...filter].map(([name, value]) =>
+    make('span.label', [make('span', `${words(name)}: `), value, has_incomplete_value([name, value]) && '…']));
   fill($('h2', dialog), `${actions[action].verb} matching records`);
   fill($('.subject', dialog), conditions.length > 0 ? conditions : 'No filter is set, so all records match.');
   for (const part of $$('.scroll, .result', dialog)) fill(part, '');

@@ -22,18 +22,22 @@ export function make(selector, content, properties = {}) {
   return element;
 }
 
+/** Identifies a link. Rows can share a link, such as a label, so the result includes the first link of its row. */
+const link_identity = (link) => `${link.href} ${link.closest('tr')?.querySelector('a')?.href}`;
+
 /** Sets an element's content. To preserve the text selection and the focus, it replaces only what has changed. */
 export function fill(element, content) {
   const nodes = to_nodes(content);
   const previous = [...element.childNodes];
-  const focused = element.contains(document.activeElement) && document.activeElement.href;
+  const focused = element.contains(document.activeElement) && document.activeElement.href
+    && link_identity(document.activeElement);
   nodes.forEach((node, index) => {
     if (!previous[index]) element.append(node);
     else if (!previous[index].isEqualNode(node)) previous[index].replaceWith(node);
   });
   for (const node of previous.slice(nodes.length)) node.remove();
   if (focused && !element.contains(document.activeElement)) {
-    $$('a', element).find((link) => link.href === focused)?.focus({ preventScroll: true });
+    $$('a', element).find((link) => link_identity(link) === focused)?.focus({ preventScroll: true });
   }
 }
 
@@ -62,9 +66,14 @@ export const words = (name) => name.replaceAll('_', ' ');
 export const max_path_bytes = 256;
 const max_value_bytes = 128;
 
+const byte_length = (text) => new TextEncoder().encode(text).length;
+
+/** Returns whether `text` has the length of a stored value that may have been truncated. */
+export const is_incomplete = (text) => mark_truncated(text) !== text && byte_length(text) <= max_value_bytes;
+
 /** Appends an ellipsis to a value that is so long that its next character may have exceeded `limit`. */
 export const mark_truncated = (text, limit = max_value_bytes) =>
-  (text && new TextEncoder().encode(text).length + 4 > limit ? `${text}…` : text);
+  (text && byte_length(text) + 4 > limit ? `${text}…` : text);
 
 export function format_ms(ms) {
   if (ms === undefined) return '–';

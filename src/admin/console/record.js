@@ -20,18 +20,24 @@ const advice = {
     + 'lease expires.',
   no_owner: 'The process that handled this request has ended, but the upstream may still be executing it. Retries and '
     + 'changes must wait until the lease expires.',
-  completed: 'Retries receive the recorded response.',
+  completed: 'Only a retry from the same caller receives the recorded response. A request with other credentials, such '
+    + 'as a new opaque token, can count as another caller.',
   not_replayable: 'The request was executed, but its response was not stored.',
   tombstone: 'The key has expired. Only a marker of its earlier use remains.',
 };
 const receipt_advice = 'This request uses receipts, so a retry resolves it: the upstream returns the saved result or '
   + 'executes the request once. If no retry arrives, search the receipts for the operation ID. A release does not '
   + 'delete the receipt.';
-const recorded_error_advice = 'Retries receive this error until the key expires. The request may have executed before '
-  + 'it failed, so release the key only if the data of your service shows that it did not.';
+const recorded_error_advice = 'Retries from the same caller receive this error until the key expires. The request may '
+  + 'have executed before it failed, so release the key only if the data of your service shows that it did not.';
+const async_advice = 'This route queues its requests, so a retry from the same caller receives the acknowledgment, not '
+  + 'the recorded response.';
+/** The values of `delivery.cause` while a redelivered request has not failed. */
+const pending_causes = ['redelivered', 'sending', 'waiting', 'next_in_order', 'backlog', 'busy', 'requeued'];
 
 let wanted_id = null;
 let displayed = null;
+let redelivery_notice = null;
 
 const has_unknown_outcome = (record) => record.state === 'unknown';
 const is_resolvable = (record) => has_unknown_outcome(record) || record.state === 'undelivered';
@@ -85,6 +91,7 @@ const make_terms = (pairs) => Object.entries(pairs).filter(([, value]) => value 
   .map(([name, value]) => [make('dt', name), make('dd', value)]);
 
 function advice_for(record) {
+  if (record.async && record.state === 'completed') return async_advice;
   if (has_recorded_error(record)) return recorded_error_advice;
   return record.operation_id && has_unknown_outcome(record) ? receipt_advice : advice[display_state(record)];
 }
@@ -131,6 +138,14 @@ function show_record(record, requests, response) {
   for (const button of $$('#record [data-action]')) button.hidden = !allowed_actions(record)[button.dataset.action];
 }
 
+/** Removes the notice that a request was queued, once that delivery has failed or its record is gone. */
+function update_notice() {
+  const { state, status, delivery } = displayed ?? {};
+  const has_failed = state === 'in_flight' ? delivery && !pending_causes.includes(delivery.cause)
+    : status >= 400 || !['completed', 'not_replayable'].includes(state);
+  if (has_failed && $('#notice').textContent === redelivery_notice) fill($('#notice'), '');
+}
+
 async function load(id) {
   const path = `/v1/records/${id}`;
   try {
@@ -150,6 +165,7 @@ async function load(id) {
       + 'that the request did not execute.');
   } finally {
     $('#record').classList.toggle('unloaded', !displayed);
+    update_notice();
   }
 }
 
@@ -175,6 +191,8 @@ export function set_up_record({ navigate, report_errors }) {
       if (!notice) return;
       await navigate(action === 'release' ? records_url({ state: attention_states }) : location.hash);
       fill($('#notice'), notice);
+      redelivery_notice = action === 'redeliver' ? $('#notice').textContent : null;
+      update_notice();
     }));
   }
 }

@@ -1,5 +1,7 @@
 // Converts a recorded response to text.
 const displayed_bytes = 65536;
+/** The admin API omits a larger body. */
+const max_body_bytes = 8 << 20;
 /** A browser decompresses each input at once, and 1 KiB can become 1 MiB. Small inputs therefore limit the memory. */
 const input_bytes = 1024;
 /** The names that DecompressionStream has for a coding. Some servers omit the zlib wrapper from `deflate`. */
@@ -28,10 +30,29 @@ async function decompress(binary, format) {
   return new Uint8Array(await new Blob(parts).arrayBuffer());
 }
 
+/** Returns the charset that Content-Type declares, or UTF-8. */
+function declared_charset(headers) {
+  const type = headers?.findLast(([name]) => name.toLowerCase() === 'content-type')?.[1] ?? '';
+  return /;\s*charset="?([^\s";]+)/i.exec(type)?.[1] ?? 'utf-8';
+}
+
+function decode_text(bytes, charset) {
+  try {
+    return new TextDecoder(charset).decode(bytes);
+  } catch {
+    return `(this browser cannot decode ${charset}, so the body is shown as UTF-8)\n${new TextDecoder().decode(bytes)}`;
+  }
+}
+
+const explain_missing_body = (size) => (size > max_body_bytes
+  ? `(the body of ${size} bytes is recorded, but the console shows no body above 8 MiB)`
+  : `(the body of ${size} bytes could not be read, because the record has just expired or changed)`);
+
 async function format_body({ headers, body, body_bytes }) {
+  if (!body && body_bytes > 0) return explain_missing_body(body_bytes);
   const binary = atob(body ?? '');
   const coding = binary && content_coding(headers);
-  const to_text = (bytes) => new TextDecoder().decode(bytes).replaceAll('\r\n', '\n');
+  const to_text = (bytes) => decode_text(bytes, declared_charset(headers)).replaceAll('\r\n', '\n');
   const raw = to_bytes(binary.slice(0, displayed_bytes));
   const raw_text = to_text(raw) + (body_bytes > raw.length ? `\n(${body_bytes - raw.length} more bytes)` : '');
   if (!coding) return raw_text;

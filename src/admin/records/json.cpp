@@ -39,10 +39,13 @@ json::value delivery_json(const Record& record, const RecordRoutes& routes, cons
     const auto& request = details.request;
     if (!request) return nullptr;
     const auto attempts = core::counted_attempts(routes.delivery_of(record), request->tries, request->cause.kind);
+    const bool needs_consent = is_maybe_executed(details) && !allows_duplicates(routes.config(), record);
     return json::object{{"attempts", attempts},
                         {"next_attempt_at", request->dead_lettered ? json::value() : time_or_null(request->due_ms)},
+                        {"cause", text_or_null(core::cause_name(request->cause.kind))},
                         {"reason", text_or_null(core::cause_text(request->cause))},
-                        {"maybe_executed", is_maybe_executed(details)}};
+                        {"maybe_executed", is_maybe_executed(details)},
+                        {"needs_consent", needs_consent}};
 }
 
 json::value request_json(const std::optional<core::RequestSummary>& summary) {
@@ -173,6 +176,7 @@ std::string record_json(const Record& record, const RecordRoutes& routes, const 
                      {"body_bytes", response != nullptr ? json::value(response->body_bytes) : json::value()}};
     if (response != nullptr && core::is_server_error(*response)) out["server_error"] = true;
     if (detail == Detail::full) {
+        if (routes.delivery_of(record) == core::Delivery::async) out["async"] = true;
         out["headers"] = response != nullptr ? json::value(headers_json(response->fields)) : json::value();
         if (response != nullptr && !response->trailers.empty()) out["trailers"] = headers_json(response->trailers);
         out["body"] = details.body ? json::value(base::encode_base64(*details.body)) : json::value();

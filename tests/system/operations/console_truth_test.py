@@ -14,7 +14,7 @@ import pytest
 from tests.harness.client import keyed
 from tests.harness.http import response_bytes
 from tests.harness.page_case import PageCase
-from tests.harness.upstream import CLOSE
+from tests.harness.upstream import CLOSE, Gate
 from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 pytestmark = pytest.mark.needs("chromium", "node")
@@ -271,6 +271,113 @@ class Values(ConsoleCase):
         self.pay("k", f"{persian} {family} \u202eabc a\u200db")
         self.open("#/records")
         self.assert_shows("#results .label", f"order={persian} {family} " + r"\u{202e}abc a\u{200d}b")
+
+
+@pytest.mark.full
+class Explanations(ConsoleCase):
+    def add_queue(self, name, **policy):
+        self.settings["routes"].insert(0, {
+            "name": name, "match": {"path": f"/{name}"}, "upstream": "app",
+            "idempotency": {"key": {"from": "header:Idempotency-Key"}, "scope": ["route"], "delivery": "async",
+                            "completer": {"attempts": 1}, "record": {"labels": {"order": "json:/order"}}, **policy}})
+        self.gate.reload(self.settings)
+
+    def open_record(self, key, state):
+        self.open(f"#/records/{self.record(key)['id']}")
+        self.assert_shows("#request", f"order={key}")
+        self.assert_shows("#record-state", state)
+
+    def preview_release(self):
+        self.click("#records [data-action=release]")
+        wait_until(lambda: "Selected" in self.element("#bulk", "innerText"), "the preview is shown")
+        text = self.element("#bulk", "innerText")
+        self.element("#bulk", "close()")
+        return text
+
+    def test_a_release_by_a_truncated_label_says_that_the_value_is_incomplete(self):
+        self.block("short", order="x" * 100)
+        for key in "ab":
+            self.block(key, order="x" * 128 + key)
+        self.open("#/records")
+        self.assert_shows("#result-count", "3 records.")
+        self.click("#results a.label")
+        self.assert_shows("#result-count", "2 records.")
+        self.assertRegex(self.preview_release(), "(?s)is incomplete.*Selected 2 records")
+        self.open("#/records?label=order%3D" + "x" * 100)
+        self.assert_shows("#result-count", "1 record.")
+        self.assertNotIn("incomplete", self.preview_release())
+
+    def test_the_box_for_a_possible_duplicate_appears_only_where_it_decides(self):
+        self.add_queue("hook", preset="webhook")
+        self.add_queue("held", unknown_outcome="hold")
+        for name, has_box in ("hook", False), ("held", True):
+            self.app.respond_once(CLOSE)
+            self.pay(name, name, f"/{name}")
+            self.open_record(name, "undelivered")
+            self.click("#record [data-action=redeliver]")
+            self.assertEqual("Redeliver although" in self.dialog_text(), has_box)
+            self.assertEqual("sent in any case" in self.dialog_text(), not has_box)
+            self.enter("#change [name=reason]", "checked")
+            self.browser.press("Enter")
+            if has_box:
+                wait_until(lambda: "does not allow duplicates" in self.dialog_text(), "the redelivery is refused")
+                self.element("#change [name=maybe_executed]", "click()")
+                self.element("#change [type=submit]", "click()")
+            self.assert_shows("#record-state", "completed")
+            self.assertIn("was queued", self.text("#notice"))
+
+    def test_the_advice_says_who_receives_which_response(self):
+        self.add_queue("queue")
+        self.gate.request("POST", "/pay", keyed("paid", [("Authorization", "Bearer opaque")]), b'{"order":"paid"}')
+        self.open_record("paid", "completed")
+        self.assertIn("Only a retry from the same caller receives the recorded response", self.text("#advice"))
+        self.pay("queued", "queued", "/queue")
+        self.open_record("queued", "completed")
+        self.assertIn("receives the acknowledgment, not the recorded response", self.text("#advice"))
+
+    def test_the_notice_of_a_redelivery_disappears_when_it_fails(self):
+        self.add_queue("once", preset="webhook")
+        self.add_queue("later", preset="webhook", completer={"attempts": 5, "backoff": "1h..1h"})
+        for name, state in ("once", "undelivered"), ("later", "in flight"):
+            self.app.respond_once(response_bytes(500))
+            self.pay(name, name, f"/{name}")
+            self.open_record(name, state)
+            self.assert_shows("#details", "500")
+            failure, hits = Gate(), self.app.hits()
+            self.app.respond_once(failure, response_bytes(500))
+            self.submit_change("redeliver")
+            self.app.wait_for(hits + 1)
+            self.assert_shows("#notice", "was queued")
+            failure.set()
+            wait_until(lambda: not self.text("#notice"), "the notice is gone")
+            self.assertIn(state, self.text("#record-state"))
+
+    def test_the_focus_stays_on_its_record_if_rows_share_a_label(self):
+        for key in "ab":
+            self.block(key, target=f"/pay/{key}")
+        self.open("#/records")
+        self.assert_shows("#result-count", "2 records.")
+        self.element("#results tbody tr:last-child a.label", "focus()")
+        self.block("c", target="/pay/c")
+        wait_until(lambda: self.text("#result-count") == "3 records.", "the list is reloaded", 2 * DEFAULT_TIMEOUT)
+        self.assertEqual(self.browser.evaluate("document.activeElement.closest('tr').cells[0].innerText"), "POST /pay/a")
+        self.assertEqual(self.browser.evaluate("document.activeElement.className"), "label")
+
+    def test_a_body_is_decoded_with_its_charset_or_its_absence_is_explained(self):
+        self.settings["routes"][0]["idempotency"]["record"]["body_limit"] = "16MiB"
+        self.gate.reload(self.settings)
+        latin = [("Content-Type", 'text/plain; Charset="ISO-8859-1"')]
+        for key, body, fields, expected in (
+                ("latin", "Zoë".encode("latin-1"), latin, "\nZoë\n"),
+                ("packed", gzip.compress("Zoë".encode("latin-1")), [*latin, ("Content-Encoding", "gzip")], "\nZoë\n"),
+                ("other", "Zoë".encode(), [("Content-Type", "text/plain; charset=x")], "shown as UTF-8)\nZoë\n"),
+                ("large", bytes((8 << 20) + 1), [], "8388609 bytes is recorded, but the console shows no body above")):
+            with self.subTest(key):
+                self.app.respond_once(response_bytes(201, body, fields))
+                self.pay(key, key)
+                self.open_record(key, "completed")
+                self.assertIn(expected, self.element("#response pre", "textContent"))
+        self.assertIn("limit of 8 MiB", self.gate.keys("show", self.record("large")["id"]).stdout)
 
 
 @pytest.mark.full
