@@ -16,6 +16,7 @@
 #include "admin/records/filter.hpp"
 #include "admin/records/json.hpp"
 #include "admin/records/lookup.hpp"
+#include "admin/records/page_size.hpp"
 #include "admin/records/routes.hpp"
 #include "async/task_set.hpp"
 #include "base/clock.hpp"
@@ -138,17 +139,17 @@ Task<EraseProgress> erase_matching(const Services& services, const EraseTarget& 
     const auto deadline = base::SteadyClock::now() + erase_time_limit;
     const auto executor = co_await asio::this_coro::executor;
     EraseProgress progress;
-    for (auto size = max_page_matches;;) {
-        auto page = co_await read_erase_page(services.store, target, position, size);
+    for (PageSize size(max_page_matches, max_erase_page_size, target.routes.config().store.timeout);;) {
+        auto page = co_await read_erase_page(services.store, target, position, size.begin_read());
+        // The scan may have left the part of the store that is in memory.
+        if (page.has_error() && page.error().kind == store::StoreError::Kind::timeout && size.shrink()) continue;
         if (page.has_error()) {
             progress.error = page.error();
             co_return progress;
         }
-        if (page->records.size() > max_page_matches) {
-            // A cursor cannot point into the middle of a page, so read a smaller one.
-            size = max_page_matches;
-            continue;
-        }
+        // A cursor cannot point into the middle of a page, so read a smaller one.
+        if (page->records.size() > max_page_matches && size.shrink()) continue;
+        if (page->records.size() <= max_page_matches / 4) size.grow_if_quick();
         std::exception_ptr failure;
         async::TaskSet tasks(executor, [&](const std::exception_ptr& error) { failure = error; });
         for (const auto& record : page->records) {
@@ -160,7 +161,6 @@ Task<EraseProgress> erase_matching(const Services& services, const EraseTarget& 
         if (progress.error) co_return progress;
         position.cursor = std::move(page->next);
         if (position.cursor.empty() || base::SteadyClock::now() >= deadline) co_return progress;
-        if (page->records.size() <= max_page_matches / 4) size = std::min(2 * size, max_erase_page_size);
     }
 }
 

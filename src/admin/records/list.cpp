@@ -22,6 +22,7 @@
 #include "admin/records/incidents.hpp"
 #include "admin/records/json.hpp"
 #include "admin/records/lookup.hpp"
+#include "admin/records/page_size.hpp"
 #include "admin/records/routes.hpp"
 #include "async/run_all.hpp"
 #include "base/clock.hpp"
@@ -50,6 +51,8 @@ constexpr std::chrono::milliseconds incident_time_limit{5'000};
 
 /// The number of records to read at a time if most of them may fail the conditions that the store cannot test.
 constexpr std::size_t search_batch = 500;
+/// The most records that the first read of a request covers. See PageSize.
+constexpr std::size_t first_batch = 250;
 
 struct ListQuery {
     RecordRoutes routes;
@@ -256,18 +259,23 @@ Task<Response> list_records(const Request& request) {
     std::vector<std::string> records;
     std::size_t unreadable = 0;
     std::int64_t reached_ms = 0;
-    for (auto size = batch_size(*query);;) {
+    PageSize pace(first_batch, max_page, query->routes.config().store.timeout);
+    for (auto largest = batch_size(*query);;) {
+        const auto size = std::min(largest, pace.begin_read());
         const auto batch = co_await read_matches(request.services, *query, size);
         if (batch.has_error()) co_return batch.error();
+        pace.grow_if_quick();
         if (batch->records.size() > query->limit) {
             // A cursor cannot point into the middle of a batch, so read a smaller one.
-            size = std::max(query->limit, size / 4);
+            largest = std::max(query->limit, size / 4);
             continue;
         }
         records.insert(records.end(), batch->records.begin(), batch->records.end());
         unreadable += batch->unreadable;
         reached_ms = batch->next.empty() ? 0 : batch->reached_ms;
         query->limit -= batch->records.size();
+        // If every record matches, a batch beyond the limit would only be read again.
+        if (batch->records.size() == size) largest = std::min(largest, query->limit);
         query->cursor = batch->next;
         if (query->cursor.empty() || query->limit == 0 || base::SteadyClock::now() >= deadline) break;
     }
@@ -290,9 +298,11 @@ Task<Response> list_incidents(const Request& request) {
     std::map<core::RecordId, UnknownOutcome> found;  // A listing can repeat a record.
     std::size_t unreadable = 0;
     bool complete = false;
+    PageSize pace(first_batch, search_batch, query->routes.config().store.timeout);
     while (!complete && base::SteadyClock::now() < deadline) {
-        auto page = co_await read_page(store, *query, search_batch);
+        auto page = co_await read_page(store, *query, pace.begin_read());
         if (page.has_error()) co_return page.error();
+        pace.grow_if_quick();
         query->cursor = page->next;
         complete = page->next.empty();
         const auto matches = co_await apply_filter(request.services, filter, query->routes, std::move(page->records));

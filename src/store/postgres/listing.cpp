@@ -154,7 +154,8 @@ Task<StoreResult<ListRecords::Page>> list_records(QueryRunner& database, const L
             range_ms *= 2;
             floor_ms = std::max<std::int64_t>(1, floor_ms - range_ms);
         }
-        rows = std::min(2 * rows, max_scan_rows);
+        // Only a full scan shows that this many rows can be read in the time limit. An empty range does not.
+        if (scanned.size() == rows) rows = std::min(2 * rows, max_scan_rows);
     } while (has_more && ids.size() < command.limit && base::SteadyClock::now() < deadline);
 
     if (has_more) set_next(page, command, position);
