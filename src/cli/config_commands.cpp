@@ -4,7 +4,9 @@
 
 #include <iostream>
 
+#include "base/text/time.hpp"
 #include "cli/commands.hpp"
+#include "cli/progress.hpp"
 #include "cli/store_location.hpp"
 #include "codec/http1/parser.hpp"
 #include "config/load/load.hpp"
@@ -41,7 +43,13 @@ std::optional<store::AccessError> check_database(const std::string& file, const 
 
 /// Prints how the routes differ from those in the store. Returns false if an instance would refuse the change.
 bool check_stored_routes(const std::string& file, const config::Config& next, telemetry::Metrics& metrics) {
-    const auto verdict = server::preview_routes(next, check_timeout(next.store), metrics);
+    ProgressLine progress;
+    const auto show_progress = [&](std::int64_t reached_ms) {
+        progress.show(search_progress(reached_ms > 0 ? base::format_time(reached_ms) : "") +
+                      " for the keys of changed routes...");
+    };
+    const auto verdict = server::preview_routes(next, check_timeout(next.store), metrics, show_progress);
+    progress.clear();
     if (!verdict) {
         std::cout << file << ": notice: " << verdict.error().message << '\n';
         return true;

@@ -62,6 +62,7 @@ void RecordSearches::select_routes(Scan& scan) const {
 }
 
 void RecordSearches::add_page(Scan& scan, store::ListRecords::Page page) {
+    reached_ms_ = page.reached_ms;
     std::set<std::string> found;
     for (const auto& record : page.records) {
         if (!scan.needs_queued_event || record.awaits_delivery) found.insert({record.route, std::string()});

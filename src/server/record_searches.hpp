@@ -24,6 +24,8 @@ class RecordSearches {
     /// Returns one result for each search of the latest run(). An unfinished search has timed out.
     const std::vector<routing::SearchResult>& results() const { return results_; }
     bool is_finished() const { return scans_.empty(); }
+    /// Returns the creation time back to which the latest page has read, or 0 if it is not known.
+    std::int64_t reached_ms() const { return reached_ms_; }
 
  private:
     /// The scan for all searches that have the same conditions apart from their routes.
@@ -41,6 +43,7 @@ class RecordSearches {
     std::vector<routing::RecordSearch> searches_;
     std::vector<routing::SearchResult> results_;
     std::vector<Scan> scans_;  ///< The unfinished scans.
+    std::int64_t reached_ms_ = 0;
 };
 
 }  // namespace oncegate::server

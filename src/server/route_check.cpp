@@ -136,42 +136,43 @@ store::PutRoutes rows_to_store(const RouteVerdict& verdict) {
     return command;
 }
 
-Task<void> save_verdict(store::Store& store, const config::Config& next, Result<RouteVerdict, Error>& result) {
-    RecordSearches searches;
+Task<void> save_verdict(store::Store& store, const config::Config& next, RecordSearches& searches,
+                        Result<RouteVerdict, Error>& result) {
     auto verdict = co_await compare_routes(store, next, nullptr, searches, std::nullopt);
     result = std::move(verdict);
 }
 
 /// Runs `context`, to which `store` belongs, until the comparison has ended.
-Result<RouteVerdict, Error> compare_blocking(asio::io_context& context, store::Store& store,
-                                             const config::Config& next) {
+Result<RouteVerdict, Error> compare_blocking(asio::io_context& context, store::Store& store, const config::Config& next,
+                                             const SearchObserver& on_progress) {
+    RecordSearches searches;
     Result<RouteVerdict, Error> result = comparison_error("the comparison was interrupted");
-    asio::co_spawn(context, save_verdict(store, next, result), [&context](const std::exception_ptr& error) {
+    asio::co_spawn(context, save_verdict(store, next, searches, result), [&context](const std::exception_ptr& error) {
         context.stop();
         if (error) std::rethrow_exception(error);
     });
-    context.run();
+    for (context.run_for(1s); !context.stopped(); context.run_for(1s)) on_progress(searches.reached_ms());
     return result;
 }
 
 }  // namespace
 
 Result<RouteVerdict, Error> preview_routes(const config::Config& next, std::chrono::milliseconds timeout,
-                                           telemetry::Metrics& metrics) {
+                                           telemetry::Metrics& metrics, const SearchObserver& on_progress) {
     try {
         std::unique_ptr<store::Database> database;  // It must outlive the context.
         asio::io_context context(1);
         if (!store::is_postgres(next.store.url)) {
             const auto reader = store::open_sqlite_reader(store::sqlite_path(next.store.url), timeout);
             if (!reader) return comparison_error(reader.error().detail);
-            return compare_blocking(context, **reader, next);
+            return compare_blocking(context, **reader, next, on_progress);
         }
         database = store::open_database({next.store.url, next.store.schema, timeout});
         if (const auto usable = database->check(); !usable) return comparison_error(usable.error().message);
         store::BatcherLimits limits;
         limits.operation_timeout = timeout;
         const auto routed = store::make_routed_store(context.get_executor(), *database, limits, metrics);
-        return compare_blocking(context, *routed, next);
+        return compare_blocking(context, *routed, next, on_progress);
     } catch (const std::exception& error) {
         return comparison_error(error.what());
     }

@@ -16,11 +16,13 @@
 
 namespace oncegate::server {
 
+using SearchObserver = std::function<void(std::int64_t reached_ms)>;
+
 /// Opens the store of `next` and compares the routes as a starting instance would, but writes and creates nothing.
 /// Blocks. `timeout` replaces `store.timeout`. Returns an error if the store is unreachable, missing or in another
-/// format.
+/// format. Calls `on_progress` once a second, with the result of RecordSearches::reached_ms().
 Result<routing::RouteVerdict, Error> preview_routes(const config::Config& next, std::chrono::milliseconds timeout,
-                                                    telemetry::Metrics& metrics);
+                                                    telemetry::Metrics& metrics, const SearchObserver& on_progress);
 
 /// Use it only on the executor's thread. The store, the metrics and the logger must outlive it.
 class RouteCheck {

@@ -269,7 +269,63 @@ def bulk_figures(proxy, url, count):
     proxy.kill()
 
 
-CASES = {case.__name__: case for case in (tls, key, reload, check, search, bulk)}
+def resolve(setup):
+    """The blocked records are the newest, so that each completed one checks the export. The figures are elapsed times,
+    because the work is divided between the command, the proxy and the database."""
+    completed, blocked = setup.scaled(100_000), setup.scaled(2000)
+    total = completed + blocked
+    url, upstream = setup.enter_context(Servers()).cluster.new_database(), RecordingUpstream()
+    setup.callback(upstream.stop)
+    routes = [route("pay", "/pay", scope=["route"], record={"labels": {"order": "json:/order"}})]
+    proxy = setup.start(setup.config(routes, url, upstream.port))
+    upstream.respond_once(CLOSE)
+    for name in ("blocked", "completed"):
+        proxy.post(name, b'{"order":"ORDER"}')
+    psql(url, "SET search_path = oncegate", "CREATE TABLE model_records AS TABLE records",
+         "CREATE TABLE model_responses AS TABLE responses", "DELETE FROM records", "DELETE FROM responses")
+
+    def add_copies(state, first, last):
+        psql(url, "SET search_path = oncegate",
+             f"""INSERT INTO records SELECT copy.* FROM model_records m, generate_series({first}, {last}) n,
+                 sha256(int8send(n)) AS hash, jsonb_populate_record(m, jsonb_build_object(
+                     'id', short_id(hash), 'full_id', hash,
+                     'created_ms', (SELECT min(created_ms) FROM model_records) - 5 * ({total} - n),
+                     'summary', decode(replace(encode(m.summary, 'escape'), 'ORDER', n::text), 'escape'))) copy
+                 WHERE m.state = '{state}'""", "VACUUM ANALYZE records")
+
+    add_copies("completed", 1, completed)
+    psql(url, "SET search_path = oncegate", """INSERT INTO responses SELECT copy.* FROM model_responses m, records r,
+         jsonb_populate_record(m, jsonb_build_object('id', r.id, 'created_ms', r.created_ms)) copy""",
+         "VACUUM ANALYZE responses")
+    path = f"{setup.directory}/paid.jsonl"
+    with open(path, "w", encoding="ascii") as file:
+        file.writelines(json.dumps({"match": n, "status": 201, "json": {"id": n}}) + "\n" for n in range(1, total + 1))
+
+    def keys(*arguments):
+        """Returns the elapsed time and the result of a command."""
+        start = time.monotonic()
+        result = run_command("keys", *arguments, "--route", "pay", "--since", "23h", "--json", "--admin",
+                             f"http://127.0.0.1:{proxy.admin_port}", seconds=PATIENCE_SECONDS)
+        return time.monotonic() - start, json.loads(result.stdout or sys.exit(result.stderr))
+
+    def confirmed(*arguments):
+        return keys(*arguments, "--reason", "test", "--confirm", keys(*arguments, "--dry-run")[1]["confirm"])
+
+    add_copies("unknown", completed + 1, total)
+    keys("list", "--limit", total)  # The first listing would also pay for filling the database's cache.
+    listing, listed = keys("list", "--limit", total)
+    release, released = confirmed("release")
+    add_copies("unknown", completed + 1, total)
+    resolution, resolved = confirmed("resolve", "--from", path, "--by", "order")
+    yield Invariant("records that were not listed, released, checked or resolved",
+                    total - len(listed["records"]) + completed - resolved["checked"]
+                    + 2 * blocked - released["changed"] - resolved["changed"], at_most=0)
+    yield Figure(f"listing of {total} records, ms", listing * 1000)
+    yield Figure(f"release of {blocked} records, ms", release * 1000)
+    yield Figure("resolution from an export / listing and release", resolution / (listing + release), at_most=2)
+
+
+CASES = {case.__name__: case for case in (tls, key, reload, check, search, bulk, resolve)}
 
 
 def main():

@@ -28,6 +28,8 @@ TUTORIAL = "deploy/docs/tutorial.md"  # pages_test.py runs its commands.
 RUNNABLE_PREFIXES = ("oncegate", "curl", "journalctl", "echo", "awk", "PASSWORD=")
 # manual_test.py runs the backup commands.
 BACKUP_PREFIXES = ("pg_dump", "pg_restore", "sqlite3", "rm -f /var/lib/oncegate/", "install -o oncegate")
+# incident_guide_test.py runs the commands that contain these texts.
+INCIDENT_PARTS = ("paid.jsonl", '"order":"1042"')
 EXTERNAL_PREFIXES = ("docker", "kubectl", "helm", "apt-get", "systemctl", "cmake", "micromamba", "(cd", "deploy/",
                      "RECEIPTS_COMMAND=", "gh attestation ")
 
@@ -42,7 +44,8 @@ STUBS = {
 
 
 def documented_commands():
-    return [(path, command) for path in PAGES if path != TUTORIAL for command in read_commands(path)]
+    return [(path, command) for path in PAGES if path != TUTORIAL for command in read_commands(path)
+            if not any(part in command for part in INCIDENT_PARTS)]
 
 
 class RunnableCommands(OnPostgres, SystemCase):

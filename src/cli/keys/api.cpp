@@ -9,10 +9,9 @@
 #include <boost/url/encode.hpp>
 #include <boost/url/rfc/unreserved_chars.hpp>
 #include <cstdlib>
-#include <iostream>
 #include <utility>
 
-#include "cli/keys/output.hpp"
+#include "cli/progress.hpp"
 
 namespace oncegate::cli {
 
@@ -54,28 +53,11 @@ std::string page_target(const KeysFilter& filter, std::size_t limit, const std::
                        filter_query(filter));
 }
 
-/// Shows a line on standard error while the object exists, if that is a terminal.
-class SearchProgress {
- public:
-    explicit SearchProgress(const std::string& text) : width_(::isatty(STDERR_FILENO) != 0 ? text.size() : 0) {
-        if (width_ > 0) std::cerr << text;
-    }
-    SearchProgress(const SearchProgress&) = delete;
-    SearchProgress& operator=(const SearchProgress&) = delete;
-    ~SearchProgress() {
-        if (width_ > 0) std::cerr << '\r' << std::string(width_, ' ') << '\r';
-    }
-
- private:
-    std::size_t width_;
-};
-
-json::object fetch_page(const AdminClient& admin, const std::string& target, const std::string& progress) {
-    const SearchProgress line(progress);
-    return parse_response(admin.get(target));
-}
-
 }  // namespace
+
+std::string plural(std::size_t count, std::string_view noun) {
+    return fmt::format("{} {}{}", count, noun, count == 1 ? "" : "s");
+}
 
 std::string url_encode(const std::string& text) { return boost::urls::encode(text, boost::urls::unreserved_chars); }
 
@@ -116,21 +98,23 @@ RecordListing fetch_records(const AdminClient& admin, const KeysFilter& filter, 
     RecordListing listing;
     listing.next = cursor;
     bool unknown_route = false;
-    std::string progress;
+    std::size_t found = 0;
+    std::string status;
     do {
-        auto page = fetch_page(admin, page_target(filter, limit - listing.records.size(), listing.next), progress);
+        ProgressLine progress;
+        progress.show(status);
+        auto page = parse_response(admin.get(page_target(filter, limit - found, listing.next)));
+        progress.clear();
         auto& records = page.at("records").as_array();
+        found += records.size();
         if (on_page && !records.empty()) on_page(records);
         for (auto& record : records) listing.records.push_back(std::move(record));
         listing.next = string_at(page, "next");
         unknown_route = page.contains("unknown_route");
         if (const auto* count = page.if_contains("unreadable")) listing.unreadable += count->to_number<std::size_t>();
-        const auto reached = display_time(string_at(page, "searched_until"));
-        progress =
-            fmt::format("{}, {} found...", reached.empty() ? "Searching" : "Searched back to " + reached + " UTC",
-                        listing.records.size());
-    } while (!listing.next.empty() && listing.records.size() < limit);
-    if (!unknown_route || !listing.records.empty()) return listing;
+        status = fmt::format("{}, {} found...", search_progress(string_at(page, "searched_until")), found);
+    } while (!listing.next.empty() && found < limit);
+    if (!unknown_route || found > 0) return listing;
 
     // A route that was removed from the configuration remains a valid filter for as long as it has records.
     KeysFilter whole_route;

@@ -63,7 +63,14 @@ struct KeysOptions {
     std::vector<std::string> trailers;
     std::string body;
     std::string body_file;
+
+    // `keys resolve --from` takes the responses from the service's export instead.
+    std::string export_file;
+    std::string label_name;  ///< The label that is compared with the lines of the export.
 };
+
+/// Returns a text such as "2 records".
+std::string plural(std::size_t count, std::string_view noun);
 
 std::string url_encode(const std::string& text);
 
@@ -90,7 +97,8 @@ struct RecordListing {
     std::size_t unreadable = 0;  ///< The number of records that the filter could not test.
 };
 
-using PageHandler = std::function<void(const boost::json::array& records)>;
+/// The listing omits the records that the handler removes from the page.
+using PageHandler = std::function<void(boost::json::array& records)>;
 
 /// Fetches pages, starting at `cursor`, until it has `limit` matching records or reaches the end. Throws BadInput if
 /// the filter is invalid, or names a route that is not configured and has no records. Passes each page

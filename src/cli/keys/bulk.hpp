@@ -1,7 +1,6 @@
 #pragma once
 // `keys release` and `keys redeliver` with a filter. The command lists the matching records, which is the preview, and
-// has the operator confirm it. It then calls the single-record endpoint for each record with a precondition, so the
-// guards and the audit entries are those of a single change.
+// changes them as a Batch.
 
 #include <cstdint>
 

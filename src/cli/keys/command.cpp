@@ -20,6 +20,7 @@
 #include "cli/keys/bulk.hpp"
 #include "cli/keys/erasure.hpp"
 #include "cli/keys/output.hpp"
+#include "cli/keys/resolution.hpp"
 #include "config/yaml/parser.hpp"
 #include "config/yaml/readers.hpp"
 
@@ -204,6 +205,9 @@ ExitCode erase_records(const AdminClient& admin, const KeysOptions& options) {
 }
 
 ExitCode resolve_record(const AdminClient& admin, const KeysOptions& options) {
+    if (options.reason.empty() && !options.dry_run) throw BadInput("--reason is required");
+    if (!options.export_file.empty()) return resolve_from_export(admin, options);
+    if (options.status == 0) throw BadInput("--status is required, unless --from supplies the responses");
     return update_record(admin, options, "/resolve", supplied_response(options));
 }
 
@@ -276,8 +280,7 @@ void add_filter_options(CLI::App& command, KeysFilter& filter) {
     add("--path", filter.path, "SEGMENTS", "The path contains these whole segments, such as payments/pay_17");
 }
 
-void add_bulk_options(CLI::App& command, KeysOptions& options) {
-    command.add_flag("--all", options.all, "Select records without a filter");
+void add_confirmation_options(CLI::App& command, KeysOptions& options) {
     auto* dry_run = command.add_flag("--dry-run", options.dry_run,
                                      "List the selected records, and print the command that changes exactly these");
     command.add_option("--confirm", options.confirm, "Confirm with the value from --dry-run instead of at a prompt")
@@ -286,7 +289,7 @@ void add_bulk_options(CLI::App& command, KeysOptions& options) {
 }
 
 void add_response_options(CLI::App& command, KeysOptions& options) {
-    command.add_option("--status", options.status, "Response status code")->required();
+    command.add_option("--status", options.status, "Response status code");
     command.add_option("--header", options.headers, "Response header as 'Name: value' (repeatable)")
         ->type_name("LINE")
         ->allow_extra_args(false);
@@ -297,6 +300,23 @@ void add_response_options(CLI::App& command, KeysOptions& options) {
     command.add_option("--body-file", options.body_file, "Read the response body from this file")
         ->type_name("FILE")
         ->excludes(body);
+}
+
+/// Adds the options of `keys resolve --from`. The command must already have its other options.
+void add_export_options(CLI::App& command, KeysOptions& options) {
+    const auto add = [&](const char* name, std::string& value, const char* type, const char* help) {
+        return command.add_option(name, value, help)->check(reject_empty_filter)->type_name(type);
+    };
+    auto* from = add("--from", options.export_file, "FILE",
+                     "Resolve the blocked records that the service lists in this file, with one JSON object per line");
+    add("--by", options.label_name, "LABEL", "The label to compare with the member \"match\" of each line");
+    add("--since", options.filter.since, "TIME", "The start of the period that the file covers, such as 23h");
+    add_confirmation_options(command, options);
+    command.get_option("--route")->check(reject_empty_filter);
+    for (const char* name : {"--by", "--route", "--since"}) from->needs(name);
+    for (const char* name : {"--by", "--since", "--dry-run", "--confirm"}) command.get_option(name)->needs(from);
+    for (const char* name : {"ID", "--scope", "--key", "--status", "--header", "--trailer", "--body", "--body-file"})
+        from->excludes(name);
 }
 
 }  // namespace
@@ -354,7 +374,8 @@ void add_keys_command(CLI::App& program, int& exit_code) {
     auto& resolve = add(resolve_record, "resolve", "Set the response to replay for a record with an unknown outcome",
                         {"ID --status 204 --reason 'found in the ledger'",
                          "ID --status 201 --header 'Content-Type: application/json' --body '{\"id\":\"pay_1\"}' \\\n"
-                         "      --reason 'found in the ledger'"});
+                         "      --reason 'found in the ledger'",
+                         "--from paid.jsonl --by order --route payments --since 23h --reason ledger --dry-run"});
     add_response_options(resolve, options);
 
     auto& redeliver = add(std::bind_front(change_records, BulkAction::redeliver), "redeliver",
@@ -379,11 +400,14 @@ void add_keys_command(CLI::App& program, int& exit_code) {
 
     for (auto* command : {&show, &release, &resolve, &redeliver}) add_record_options(*command, options);
     for (auto* command : {&release, &resolve, &redeliver, &erase}) add_audit_options(*command, options);
-    resolve.get_option("--reason")->required();
-    for (auto* command : {&release, &redeliver}) add_bulk_options(*command, options);
+    for (auto* command : {&release, &redeliver}) {
+        command->add_flag("--all", options.all, "Select records without a filter");
+        add_confirmation_options(*command, options);
+    }
     for (auto* command : {&list, &release, &redeliver}) add_filter_options(*command, options.filter);
     for (auto* command : {&show, &resolve, &erase})
         command->add_option("--route", options.filter.route, "Route name")->type_name("NAME");
+    add_export_options(resolve, options);
 }
 
 }  // namespace oncegate::cli

@@ -2,11 +2,14 @@
 
 #include <algorithm>
 #include <boost/json/serialize.hpp>
+#include <chrono>
 #include <iostream>
 #include <utility>
 
 #include <fmt/format.h>
+#include "base/clock.hpp"
 #include "cli/keys/output.hpp"
+#include "cli/progress.hpp"
 
 namespace oncegate::cli {
 
@@ -32,7 +35,7 @@ struct ErasureTotals {
         }
     }
 
-    std::string records_text() const { return fmt::format("{} record{}", records, records == 1 ? "" : "s"); }
+    std::string records_text() const { return plural(records, "record"); }
 
     /// Returns the words that keep another run from erasing newer records.
     std::string with_until() const { return until.empty() ? "" : " with --until " + until; }
@@ -80,7 +83,13 @@ ExitCode run_erasure(const AdminClient& admin, const KeysOptions& options, json:
     if (!options.filter.until.empty()) body["until"] = options.filter.until;
     ErasureTotals totals;
     try {
+        ProgressLine progress;
+        const auto started = base::SteadyClock::now();
         do {
+            // The count alone can stay the same for minutes, because most records belong to other callers.
+            progress.show(fmt::format("{} {} after {} s...", totals.records_text(),
+                                      options.dry_run ? "selected" : "erased",
+                                      (base::SteadyClock::now() - started) / std::chrono::seconds(1)));
             const auto response = parse_response(admin.post("/v1/records/erase", body));
             totals.add(response, options.dry_run);
             body["cursor"] = response.at("next");

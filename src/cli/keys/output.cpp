@@ -119,6 +119,8 @@ void append_response(std::string& out, const json::object& record) {
         }
     }
     const auto encoded = text_at(record, "body");
+    if (const auto size = text_at(record, "body_bytes"); encoded.empty() && !size.empty() && size != "0")
+        out.append("\n(the body exceeds the admin API's limit of 8 MiB, or has just been deleted)\n");
     if (encoded.empty()) return;
     const auto body = base::decode_base64(encoded);
     if (body.has_error() || body->size() > max_displayed_body || !base::is_utf8(*body)) {
@@ -157,6 +159,10 @@ std::string unreadable_warning(std::size_t count) {
         "{} record{} could not be searched and may also match. The searched values have expired, are truncated or "
         "corrupt, or need an encryption key that this instance lacks.\n",
         count, count == 1 ? "" : "s");
+}
+
+std::string format_label(std::string_view name, std::string_view value) {
+    return format_pair(name, json::value(value));
 }
 
 bool lacks_label(const json::object& record) {

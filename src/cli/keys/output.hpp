@@ -8,6 +8,7 @@
 #include <cstddef>
 #include <set>
 #include <string>
+#include <string_view>
 
 namespace oncegate::cli {
 
@@ -30,8 +31,14 @@ std::string display_time(std::string text);
 /// Returns a warning that a filter could not test `count` records, or an empty string if `count` is 0.
 std::string unreadable_warning(std::size_t count);
 
+/// Formats a label as the table does. Both arguments must be valid UTF-8.
+std::string format_label(std::string_view name, std::string_view value);
+
 /// Returns true if the record's request is readable and has no label.
 bool lacks_label(const boost::json::object& record);
+
+inline constexpr std::string_view evidence_advice =
+    "Only the service's data can show that a request did not execute. A missing log line does not show it.\n";
 
 inline constexpr const char* label_advice =
     "To identify future requests, add a label to the route's idempotency section, such as "

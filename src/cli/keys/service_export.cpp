@@ -1,0 +1,145 @@
+#include "cli/keys/service_export.hpp"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include <algorithm>
+#include <array>
+#include <boost/json/parse.hpp>
+#include <boost/json/parser.hpp>
+#include <boost/json/serialize.hpp>
+#include <map>
+#include <utility>
+
+#include "admin/records/supplied_response.hpp"
+#include "base/text/ascii.hpp"
+#include "base/text/file.hpp"
+#include "cli/keys/api.hpp"
+#include "core/key/syntax.hpp"
+
+namespace oncegate::cli {
+
+namespace json = boost::json;
+
+namespace {
+
+constexpr auto export_members =
+    std::to_array<std::string_view>({"match", "status", "json", "headers", "trailers", "body", "body_text"});
+
+/// The admin API accepts 8 MiB, which must also hold the reason and the precondition.
+constexpr std::size_t max_resolution_bytes = (8U << 20) - (16U << 10);
+
+json::parse_options export_syntax() {
+    json::parse_options options;
+    options.max_depth = 256;
+    return options;
+}
+
+/// Removes a JSON value and the separator after it from `text`, which must start with a valid value. Returns the text
+/// of the value.
+std::string_view take_json_value(std::string_view& text) {
+    json::parser parser({}, export_syntax());
+    const auto length = parser.write_some(text.data(), text.size());
+    auto value = text.substr(0, length);
+    value = value.substr(0, value.find_last_not_of(" \t\r") + 1);
+    value.remove_prefix(value.find_first_not_of(" \t\r"));
+    text.remove_prefix(text.find_first_of(":,}", length) + 1);
+    return value;
+}
+
+/// Returns the text of each member of a valid JSON object. A parsed value would round its numbers.
+std::map<std::string, std::string_view> written_members(std::string_view object) {
+    std::map<std::string, std::string_view> members;
+    object.remove_prefix(object.find('{') + 1);
+    while (base::contains(object, "\"")) {
+        const auto written_name = json::parse(take_json_value(object));
+        const std::string name(written_name.as_string());
+        if (std::ranges::count(export_members, name) == 0)
+            throw BadInput(fmt::format("the member {} is unknown; the members are {}", json::serialize(written_name),
+                                       fmt::join(export_members, ", ")));
+        if (!members.emplace(name, take_json_value(object)).second)
+            throw BadInput(fmt::format("the member \"{}\" is repeated", name));
+    }
+    return members;
+}
+
+/// Adds the header `Content-Type: application/json`, unless there is a Content-Type. read_resolution() rejects headers
+/// of an invalid form.
+void add_json_type(json::value& headers) {
+    const auto is_type = [](std::string_view name) { return base::iequals(name, "Content-Type"); };
+    if (headers.is_null()) headers.emplace_object();
+    if (auto* object = headers.if_object()) {
+        if (std::ranges::none_of(*object, [&](const auto& member) { return is_type(member.key()); }))
+            object->emplace("Content-Type", "application/json");
+    } else if (auto* pairs = headers.if_array()) {
+        const auto is_type_pair = [&](const json::value& pair) {
+            const auto* items = pair.if_array();
+            return items != nullptr && !items->empty() && items->front().is_string() &&
+                   is_type(items->front().get_string());
+        };
+        if (std::ranges::none_of(*pairs, is_type_pair))
+            pairs->push_back(json::array{"Content-Type", "application/json"});
+    }
+}
+
+/// Replaces the member `json`, which was written as `text`, with the members that the admin API has for it.
+void convert_json_body(json::object& line, std::string_view text) {
+    // An outer join produces null for a row that does not exist.
+    if (line.at("json").is_null()) throw BadInput("\"json\" is null; omit it for a response without a body");
+    if (line.contains("body") || line.contains("body_text"))
+        throw BadInput(R"(a line can have only one of "json", "body" and "body_text")");
+    line.erase("json");
+    line["body_text"] = text;
+    add_json_type(line["headers"]);
+}
+
+/// Applies the checks of the admin API, so that no line can fail after other records have changed.
+void validate_resolution(const std::string& members) {
+    if (members.size() > max_resolution_bytes) throw BadInput("the response exceeds the admin API's limit of 8 MiB");
+    admin::JsonBody body(members);
+    admin::read_resolution(body);
+    if (const auto valid = body.validate(); !valid)
+        throw BadInput(string_at(json::parse(valid.error().body).as_object(), "detail"));
+}
+
+void add_export_line(ServiceExport& lines, std::string_view text, std::size_t number) {
+    boost::system::error_code error;
+    auto value = json::parse(text, error, {}, export_syntax());
+    if (error) throw BadInput(fmt::format("invalid JSON ({}); write one object on each line", error.message()));
+    if (!value.is_object()) throw BadInput("the line is not a JSON object");
+    auto& line = value.get_object();
+    const auto written = written_members(text);
+    const auto match = line["match"].is_number() ? std::string(written.at("match")) : string_at(line, "match");
+    if (match.empty()) throw BadInput("\"match\" is required, and must be a number or a string that is not empty");
+    line.erase("match");
+    if (written.contains("json")) convert_json_body(line, written.at("json"));
+    auto response = json::serialize(line);
+    validate_resolution(response);
+    ++lines.try_emplace(match_text(match), ExportLine{number, 0, std::move(response)}).first->second.count;
+}
+
+}  // namespace
+
+std::string match_text(std::string_view value) {
+    return core::is_uuid(value) ? base::to_lower(value) : std::string(value);
+}
+
+ServiceExport read_service_export(const std::string& path) {
+    const auto contents = base::read_text_file(path);
+    if (!contents) throw BadInput(fmt::format("cannot read file '{}': {}", path, contents.error().message));
+    ServiceExport lines;
+    std::string_view rest = *contents;
+    for (std::size_t number = 1; !rest.empty(); ++number) {
+        const auto text = base::take_until(rest, '\n');
+        if (text.find_first_not_of(" \t\r") == std::string_view::npos) continue;
+        try {
+            add_export_line(lines, text, number);
+        } catch (const BadInput& error) {
+            throw BadInput(
+                fmt::format("nothing was changed, because line {} of '{}' is invalid: {}", number, path, error.what()));
+        }
+    }
+    return lines;
+}
+
+}  // namespace oncegate::cli

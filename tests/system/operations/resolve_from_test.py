@@ -1,0 +1,210 @@
+"""Tests `oncegate keys resolve --from`, which resolves blocked records from the service's export."""
+
+import codecs
+import json
+import pathlib
+import shlex
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from tests.harness.http import response_bytes
+from tests.harness.proxy import run_command
+from tests.harness.records_case import RecordsCase, audit_events
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import let_time_pass
+
+
+def line(match, **members):
+    return json.dumps({"match": match, "status": 201, "json": {"id": f"pay_{match}"}, **members})
+
+
+class ExportCase(RecordsCase):
+    def setUp(self):
+        super().setUp()
+        self.app, self.gate = self.setup_pair(policy={"record": {"labels": {"order": "json:/order"}}})
+        self.file = pathlib.Path(self.directory, "paid.jsonl")
+
+    def pay(self, key, order=None):
+        response = self.gate.post(key, json.dumps({"order": key if order is None else order}).encode())
+        let_time_pass(0.002, "the times of records have whole milliseconds")
+        return response
+
+    def block(self, key, order=None):
+        self.app.respond_once(CLOSE)
+        self.assertEqual(self.pay(key, order).status, 502)
+
+    def export(self, *lines):
+        self.file.write_text("".join(text + "\n" for text in lines), encoding="utf-8")
+
+    def arguments(self, since="1h"):
+        return "resolve", "--from", self.file, "--by", "order", "--route", "pay", "--since", since, "--reason", "ledger"
+
+    def preview(self, *options, since="1h"):
+        return self.gate.keys(*self.arguments(since), "--dry-run", *options)
+
+    def resolve(self, *options):
+        confirmation = json.loads(self.preview("--json").stdout)["confirm"]
+        return self.gate.keys(*self.arguments(), *options, "--confirm", confirmation)
+
+    def blocked(self):
+        return sorted(record["labels"].get("order", "") for record in self.records(self.gate, state="blocked"))
+
+    def assert_refused(self, result, pattern):
+        self.assertEqual((result.returncode, result.stdout), (1, ""), result)
+        self.assertRegex(result.stderr, pattern)
+
+
+class Resolution(ExportCase):
+    def test_listed_records_are_resolved_and_the_others_are_only_offered_for_release(self):
+        self.pay("done")
+        for key in "abc":
+            self.block(key)
+        self.export(line("done"), line("b"), line("yesterday"), line("yesterday"))
+        preview = self.preview()
+        self.assertEqual(preview.returncode, 0, preview)
+        self.assertIn("Lines without a blocked record: 3. Blocked records without a line: 2.", preview.stdout)
+        self.assertNotIn("keys release", preview.stdout)
+        self.assert_refused(self.gate.keys(*self.arguments()), "use --dry-run")
+        self.assertEqual(self.blocked(), ["a", "b", "c"])
+
+        result = run_command(*shlex.split(preview.stdout.splitlines()[-1])[1:])
+        self.assertEqual(result.returncode, 0, result)
+        self.assertEqual(self.blocked(), ["a", "c"])
+        replay = self.pay("b")
+        self.assertEqual((replay.status, replay.get("Content-Type"), replay.json(), replay.replayed),
+                         (201, "application/json", {"id": "pay_b"}, True))
+        event, = audit_events(self.gate, 1)
+        self.assertEqual((event["action"], event["outcome"], event["reason"]), ("resolve", "completed", "ledger"))
+
+        self.block("later")
+        release = run_command(*shlex.split(result.stdout.splitlines()[-1])[1:], "--json")
+        self.assertCountEqual([record["labels"]["order"] for record in json.loads(release.stdout)["records"]], "ac")
+        self.assertEqual(self.blocked(), ["a", "c", "later"])
+
+    def test_a_line_is_read_as_written(self):
+        identifier, large = str(uuid.uuid4()), 2**64 + 1
+        body = '{"id" : 18446744073709551617, "amount": 1.10, "note": "\\u00e9 \\"},", "match": [ ]}'
+        for key, order in (("uuid", identifier.upper()), ("large", large), ("text", "7"), ("case", "Ab"), ("raw", "é")):
+            self.block(key, order)
+        lines = [line(identifier, headers=[["Location", "/pay/1"]]), "",
+                 f' {{ "json" : {body} , "status":202,"match" : {large} }} ', " \t",
+                 line(7, headers={"content-type": "application/problem+json"}, status=402), line("ab"),
+                 json.dumps({"match": "é", "status": 200, "body": "AP8=", "trailers": {"X-Sum": "1"}})]
+        self.file.write_bytes(codecs.BOM_UTF8 + "\r\n".join(lines).encode())
+        result = self.resolve("--json")
+        summary = json.loads(result.stdout)
+        self.assertEqual((result.returncode, summary["changed"], summary["unlisted"]), (0, 4, 1), result)
+        self.assertRegex(summary["release_command"], "^oncegate keys release .*--dry-run$")
+        self.assertEqual(self.pay("large", large).body.decode(), body)
+        self.assertEqual(self.pay("uuid", identifier.upper()).get("Location"), "/pay/1")
+        declined = self.pay("text", "7")
+        self.assertEqual((declined.status, declined.all("Content-Type")), (402, ["application/problem+json"]))
+        self.assertEqual(self.pay("raw", "é").body, b"\x00\xff")
+        self.assertEqual(self.blocked(), ["Ab"])
+
+    def test_an_incomplete_export_changes_nothing(self):
+        self.pay("listed")
+        self.pay("omitted")
+        self.pay("inexact", " 5")
+        self.app.respond_once(response_bytes(402))
+        self.pay("declined")
+        self.block("a")
+        self.pay("newer")
+        self.export(line("listed"), line("omitted"), line("a"))
+        confirmation = json.loads(self.preview("--json").stdout)["confirm"]
+        self.export(line("listed"), line("a"))
+        for result in (self.preview(), self.gate.keys(*self.arguments(), "--confirm", confirmation)):
+            self.assert_refused(result, r"incomplete.* 1 of the 2 requests .*\(order=omitted\)")
+        self.assertEqual(self.blocked(), ["a"])
+
+    def test_an_ambiguous_record_stays_blocked_and_prevents_the_release_command(self):
+        self.pay("payment", "refunded")
+        self.pay("fraction", 8.0)
+        orders = ["refunded", "twice", "twice", "lines", 7.0, 8, " padded", "x" * 200, "a%20b", True]
+        for number, order in enumerate(orders):
+            self.block(f"k{number}", order)
+        self.block("plain")
+        self.block("unlisted")
+        self.export(*map(line, ["refunded", "twice", "lines", "lines", 7.0, 8, " padded", "x" * 128, "a%20b", "plain"]))
+        result = self.resolve()
+        self.assertEqual(result.returncode, 1, result)
+        for text in ("1 of 1 record resolved", "2 records have order=refunded", "2 records have order=twice",
+                     "2 lines have order=lines", "spell order=7.0", "it has no label order"):
+            self.assertIn(text, result.stdout)
+        self.assertEqual(result.stdout.count("stays blocked"), len(orders))
+        self.assertNotIn("keys release", result.stdout + result.stderr)
+        self.assertEqual(len(self.blocked()), len(orders) + 1)
+
+    def test_no_release_is_offered_while_it_could_select_a_request_that_is_in_flight(self):
+        self.block("a")
+        finish = Gate()
+        self.app.respond_once(finish, CLOSE)
+        with ThreadPoolExecutor() as pool:
+            pool.submit(self.pay, "running")
+            self.app.wait_for(2)
+            let_time_pass(0.002, "the times of records have whole milliseconds")
+            self.block("b")
+            self.export(line("running"))
+            result = self.resolve()
+            finish.set()
+        self.assertEqual(result.returncode, 1, result)
+        self.assertIn("still in flight", result.stdout)
+        self.assertNotIn("keys release", result.stdout)
+        self.assertIn("keys release", self.resolve().stdout)
+        self.assertEqual(self.blocked(), ["a", "b"])
+
+
+@pytest.mark.ci
+class Refusals(ExportCase):
+    def test_a_bad_line_is_named_before_anything_changes(self):
+        self.block("a")
+        self.export(line("a"))
+        confirmation = json.loads(self.preview("--json").stdout)["confirm"]
+        for text, cause in (
+            ("(2 rows)", "invalid JSON"), (line("b")[:-1], "invalid JSON"), (f"[{line('b')}]", "not a JSON object"),
+            (line("b", stauts=1), '"stauts" is unknown'), (line("b", reason="x"), '"reason" is unknown'),
+            (line(None), '"match" is required'), (line(""), '"match" is required'), ("{}", '"match" is required'),
+            (line("b", status="201"), '"status"'), (line("b", status=204), "must not have a body"),
+            (line("b", json=None), '"json" is null'), (line("b", body_text=""), "only one of"),
+            (line("b", headers={"A": "\n"}), "valid HTTP headers"), (line("b", headers=1), "valid HTTP headers"),
+            ('{"match": "b", "match": "c", "status": 201}', '"match" is repeated'),
+            (line("b", json="x" * (8 << 20)), "8 MiB"),
+        ):
+            with self.subTest(text[:80]):
+                self.export(line("a"), "", text)
+                self.assert_refused(self.gate.keys(*self.arguments(), "--confirm", confirmation), f"line 3 .*{cause}")
+        self.file.write_text(line("a"), encoding="utf-16")
+        self.assert_refused(self.preview(), "UTF-16")
+        self.assertEqual(self.blocked(), ["a"])
+
+    def test_options_are_required_or_refused(self):
+        self.export()
+        arguments = self.arguments()
+        for option in ("--by", "--route", "--since", "--reason"):
+            index = arguments.index(option)
+            self.assert_refused(self.gate.keys(*arguments[:index], *arguments[index + 2:]), option)
+        self.assert_refused(self.preview("--status", "201"), "--status")
+        self.assert_refused(self.preview(since="yesterday"), "--since must be")
+        self.assert_refused(self.gate.keys("resolve", "ID", "--status", "201", "--dry-run"), "--from")
+        self.assert_refused(self.gate.keys("resolve", "ID", "--reason", "x"), "--status is required")
+
+    def test_the_confirmation_covers_the_responses_and_the_period(self):
+        self.block("a")
+        self.export(line("a"))
+        confirmation = json.loads(self.preview("--json").stdout)["confirm"]
+        self.assert_refused(self.gate.keys(*self.arguments("2h"), "--confirm", confirmation), "--dry-run again")
+        self.export(line("a", json={"id": "other"}))
+        self.assert_refused(self.gate.keys(*self.arguments(), "--confirm", confirmation), "responses have changed")
+        self.assertEqual(self.blocked(), ["a"])
+
+    @pytest.mark.full
+    def test_the_confirmation_fixes_the_time_at_which_since_begins(self):
+        self.block("a")
+        self.export(line("a"))
+        confirmation = json.loads(self.preview("--json", since="5s").stdout)["confirm"]
+        let_time_pass(5, "the record becomes older than --since")
+        self.assertIn("0 records selected", self.preview(since="5s").stdout)
+        self.assertEqual(self.gate.keys(*self.arguments("5s"), "--confirm", confirmation).returncode, 0)
+        self.assertEqual(self.blocked(), [])
