@@ -23,6 +23,15 @@ constexpr codec::Timeout half_close_grace{5'000};
 constexpr codec::Timeout handoff_wait{500};
 constexpr int max_resends = 2;
 
+std::string unconfirmed_handoff_warning(bool is_local) {
+    const auto cause = is_local ? fmt::format(
+                                      "it accepted a connection, but read nothing for {} ms; the server may be "
+                                      "overloaded, and if it reads only complete requests, set handoff: fresh",
+                                      handoff_wait.count())
+                                : "its socket is not visible; set handoff: fresh";
+    return "cannot confirm that the upstream is reading, so the request is sent anyway: " + cause;
+}
+
 std::string grpc_protocol_hint(const base::Endpoint& server) {
     const auto remedy = server.is_https() || !server.unix_path.empty()
                             ? fmt::format("set protocol: {0} (for oncegate proxy: --set upstreams.app.protocol={0})",
@@ -160,7 +169,7 @@ bool UpstreamRequest::needs_new_connection() {
     if (handoff_result_ == HandoffResult::stale) return true;
     if (connection_->http1_request().was_dropped()) return true;
     if (handoff_result_ == HandoffResult::unconfirmed)
-        request_.warn("handoff on route", "cannot confirm that the upstream is reading; sending the request anyway");
+        request_.warn("handoff on route", unconfirmed_handoff_warning(upstream::is_local(connection_->connection())));
     return false;
 }
 

@@ -37,6 +37,7 @@ class Confirm(HandoffCase):
         connection = self.accept()
         wait_until(lambda: peek(connection).endswith(BODY), "the whole request arrives")
         self.serve(connection, pending)
+        self.gate.assert_log_matches("cannot confirm .*read nothing for 500 ms.*overloaded.*handoff: fresh")
 
     def test_a_timeout_in_the_accept_queue_releases_the_key(self):
         self.start(timeouts={"response": "1s"})

@@ -112,3 +112,4 @@ class WithoutNetlink(HandoffCase):
                 self.gate.terminate()
                 self.assertEqual(self.gate.wait(), 0)
                 self.assertEqual("cannot confirm" in self.gate.stderr_text(), mode == "confirm")
+                self.assertNotIn("500 ms", self.gate.stderr_text())
