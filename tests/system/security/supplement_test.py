@@ -256,11 +256,16 @@ class TwoVersions(OnPostgres, SystemCase):
                     self.assertEqual(retry.trailers, first.trailers)
         self.assertEqual(upstream.hits(), 24)
 
-    def test_previous_release_replays_a_record_with_added_names_and_too_many_values(self):
-        config = self.config(self.upstream(), DEFAULT_SCOPE)
+    def test_previous_release_does_not_execute_a_record_with_added_names_and_too_many_values(self):
+        """With more than 64 unknown headers, version 1.5 can refuse this retry, but must not execute it."""
+        upstream = self.upstream()
+        config = self.config(upstream, DEFAULT_SCOPE)
         proxies, key = [self.proxy(config), self.proxy(config, program=PREVIOUS)], random_key()
         fields = [("X-Azure-JA4-Fingerprint", "a"), *((f"X-{number}", "a") for number in range(70))]
-        self.assert_replay_of(*(proxy.post(key, fields=fields) for proxy in proxies))
+        first, from_previous, retry = (proxy.post(key, fields=fields) for proxy in (*proxies, proxies[0]))
+        self.assertIn(from_previous.status, (first.status, 409))
+        self.assert_replay_of(first, retry)
+        self.assertEqual(upstream.hits(), 1)
 
     def test_added_names_do_not_change_how_a_record_of_the_previous_release_is_compared(self):
         config = self.config(self.upstream(), DEFAULT_SCOPE)
