@@ -122,7 +122,7 @@ std::string causes_of_execution(int replayed) {
 
 constexpr auto stable_scope =
     "Verify the caller with credentials.identity or --identify, and check the log for a failed identity lookup.\n"
-    "List any token of a gateway in credentials.ignore (see \"Choose a scope\" in the manual).";
+    "List any token of a gateway in credentials.ignore (see \"Callers\" in the manual).";
 constexpr auto repeatable = "Read the service's log, and use a request that can succeed for each value of {random}.";
 constexpr auto missing_scope = "The request lacks a value that the route's scope requires.";
 constexpr auto dropped_key = "Oncegate received no key. Check that each gateway forwards the key, or set --key-header.";
@@ -208,14 +208,14 @@ Verdict check_other_caller(std::string_view subject, const Response& response, b
         return failure(subject, "received the replay of the first caller's response",
                        "Oncegate cannot distinguish the callers. If a gateway identifies them in a header, add that\n"
                        "header to the route's scope. With an identity lookup, check that its id differs between users\n"
-                       "(see \"Choose a scope\" in the manual).");
+                       "(see \"Callers\" in the manual).");
     }
     if (auto verdict = find_inconclusive(subject, response)) return *verdict;
     if (problem_of(response) == ProblemKind::principal_missing) return inconclusive(subject, response, missing_scope);
     if (have_one_name && problem_of(response) == ProblemKind::credentials_mismatch) {
         constexpr auto advice =
             "Their tokens name no user, as in a JWT without sub, so these users cannot be told apart and share\n"
-            "their keys. Use a verified scope, such as [jwt:CLAIM] or [auth:NAME] (see \"Choose a scope\" in the "
+            "their keys. Use a verified scope, such as [jwt:CLAIM] or [auth:NAME] (see \"Callers\" in the "
             "manual).";
         // All callers share the record of a random key, so this refusal would also occur with a subject.
         if (has_random_key)

@@ -37,7 +37,7 @@ std::string_view advice_for_token(const KeyedRequest& keyed, const core::Record&
     if (core::mixes_users(policy, keyed.identity.scope)) return core::mixed_users_advice;
     if (!policy.credentials.verifies_callers()) {
         return "to give a new token its replay, set credentials.identity or --identify; see "
-               "deploy/docs/how-to/policies.md#choose-a-scope";
+               "deploy/docs/concepts/callers.md";
     }
     if (!caller || !record.fingerprint.caller) return "credentials.identity has not verified the callers of both";
     if (!core::has_identity_setting(record, keyed.request.snapshot().route(keyed.request.route_index).identity_setting))

@@ -118,7 +118,7 @@ class FaultyGateway(GatewayCase):
         gateway = self.gateway(proxy, directives=NEW_TOKEN)
         for key in ((), ORDER_KEY):
             self.assert_fails(self.verify_through(gateway, *key, executions=1), "Retry 1 of 10 received 409",
-                              "new token for each request", "credentials.ignore", "Choose a scope")
+                              "new token for each request", "credentials.ignore", "Callers")
         self.assert_corrected_by_gateway_policy(proxy, gateway)
 
     def test_derives_its_token_from_the_time_in_seconds(self):
