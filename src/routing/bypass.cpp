@@ -32,7 +32,7 @@ class BypassCheck {
     std::optional<Bypass> find(std::string_view method, bool only_access = false) {
         for (const auto index : candidates()) {
             const auto& route = config_.routes[index];
-            if (&route == &selected_ && method == head_.method) continue;
+            if (method == head_.method && (&route == &selected_ || is_unreachable_catch_all(route))) continue;
             const bool has_policy = route.deduplicates(method) && (route.jwt || !only_access);
             if (!route.authorize && !route.signature && !has_policy) continue;
             if (!route.match.matches_method(method) || !route.match.resembles_headers(head_.fields)) continue;
@@ -67,6 +67,16 @@ class BypassCheck {
     /// Returns true if a reading can have a literal that the folded path lacks. SCRIPT_NAME can cut the path inside an
     /// escape, so that `/%41dmin` is read as `1dmin`.
     bool may_hide_literals() const { return head_.fields.contains("SCRIPT_NAME"); }
+
+    /// Returns true if `route` is a later route for `/**` that no reading of the request can select. That is so if the
+    /// path has one reading, and the selected route matches it under any host.
+    bool is_unreachable_catch_all(const Route& route) const {
+        if (&route < &selected_ || path_pattern(route).text() != "/**" || route.match.exact_path) return false;
+        if (route.rewrite.changes_paths() || selected_.rewrite.changes_paths()) return false;
+        const auto sent = http::split_target(head_.target).path;
+        return selected_.match.host.empty() && http::has_one_reading(sent, head_.fields) &&
+               selected_.match.matches(head_.method, host_, sent, head_.fields);
+    }
 
     /// Returns the protected routes that a reading of the path may reach, in the order of the configuration.
     const std::vector<std::size_t>& candidates() {

@@ -5,7 +5,6 @@
 
 #include <algorithm>
 #include <chrono>
-#include <iterator>
 
 #include "base/clock.hpp"
 #include "base/text/encoding.hpp"
@@ -14,6 +13,13 @@
 namespace oncegate::telemetry {
 
 namespace {
+
+/// Appends formatted text. Formatting directly into a string would resize it for each part.
+void append_format(std::string& out, const auto& format, const auto&... arguments) {
+    fmt::memory_buffer text;
+    fmt::format_to(fmt::appender(text), format, arguments...);
+    out.append(text.data(), text.size());
+}
 
 std::string json_string(std::string_view text) {
     std::string out;
@@ -38,43 +44,41 @@ std::string_view or_dash(std::string_view text) { return text.empty() ? "-" : te
 }  // namespace
 
 void append_json_line(std::string& out, const RequestInfo& info, std::int64_t unix_ms) {
-    const auto to = std::back_inserter(out);
-    fmt::format_to(to,
-                   FMT_COMPILE(R"({{"time":"{}","route":{},"method":"{}","path":{},"status":{},"outcome":"{}",)"
-                               R"("key_hash":"{}")"),
-                   base::format_time(unix_ms), json_string(info.route), info.method, json_string(info.path),
-                   info.status, name_of(info.outcome), info.key_hash);
+    append_format(out,
+                  FMT_COMPILE(R"({{"time":"{}","route":{},"method":"{}","path":{},"status":{},"outcome":"{}",)"
+                              R"("key_hash":"{}")"),
+                  base::format_time(unix_ms), json_string(info.route), info.method, json_string(info.path), info.status,
+                  name_of(info.outcome), info.key_hash);
     if (!info.key.empty()) out.append(R"(,"key":)").append(json_string(info.key));
     if (!info.labels.empty()) append_json_labels(out, info.labels);
-    fmt::format_to(to, FMT_COMPILE(R"(,"fingerprint":"{}","attempt":{},"replayed":{})"), info.fingerprint, info.attempt,
-                   info.replayed);
+    append_format(out, FMT_COMPILE(R"(,"fingerprint":"{}","attempt":{},"replayed":{})"), info.fingerprint, info.attempt,
+                  info.replayed);
     if (info.grpc_status) out.append(R"(,"grpc_status":)").append(std::to_string(*info.grpc_status));
     if (!info.differing_credential.empty())
         out.append(R"(,"credential":)").append(json_string(info.differing_credential));
     if (info.would_be) out.append(R"(,"would_be":)").append(json_string(name_of(*info.would_be)));
     if (!info.delivery.empty()) out.append(R"(,"delivery":)").append(json_string(info.delivery));
     if (!info.repeat.empty()) out.append(R"(,"repeat":)").append(json_string(info.repeat));
-    fmt::format_to(to,
-                   FMT_COMPILE(R"(,"bytes_in":{},"bytes_out":{},"duration_ms":{},"upstream_ms":{},"store_ms":{},)"
-                               R"("trace_id":"{}","client":{}}})"),
-                   info.bytes_in, info.bytes_out, format_ms(info.total), format_ms(info.upstream.total),
-                   format_ms(info.store.total), info.tracing.span.trace(), json_string(info.client));
+    append_format(out,
+                  FMT_COMPILE(R"(,"bytes_in":{},"bytes_out":{},"duration_ms":{},"upstream_ms":{},"store_ms":{},)"
+                              R"("trace_id":"{}","client":{}}})"),
+                  info.bytes_in, info.bytes_out, format_ms(info.total), format_ms(info.upstream.total),
+                  format_ms(info.store.total), info.tracing.span.trace(), json_string(info.client));
 }
 
 void append_text_line(std::string& out, const RequestInfo& info, std::int64_t unix_ms) {
-    const auto to = std::back_inserter(out);
-    fmt::format_to(to, FMT_COMPILE("{} {} {} {} {} {}"), base::format_time(unix_ms), or_dash(info.client), info.method,
-                   json_string(info.path), info.status, name_of(info.outcome));
+    append_format(out, FMT_COMPILE("{} {} {} {} {} {}"), base::format_time(unix_ms), or_dash(info.client), info.method,
+                  json_string(info.path), info.status, name_of(info.outcome));
     if (info.grpc_status) out.append(" grpc_status=").append(std::to_string(*info.grpc_status));
     if (!info.differing_credential.empty()) out.append(" credential=").append(json_string(info.differing_credential));
     if (info.would_be) out.append(" would_be=").append(name_of(*info.would_be));
     if (!info.delivery.empty()) out.append(" delivery=").append(info.delivery);
     if (!info.repeat.empty()) out.append(" repeat=").append(info.repeat);
-    fmt::format_to(to, FMT_COMPILE(" route={} key_hash={}"), or_dash(info.route), or_dash(info.key_hash));
+    append_format(out, FMT_COMPILE(" route={} key_hash={}"), or_dash(info.route), or_dash(info.key_hash));
     if (!info.key.empty()) out.append(" key=").append(json_string(info.key));
     for (const auto& label : info.labels) out.append(" label." + label.name + '=' + json_string(label.value));
-    fmt::format_to(to, FMT_COMPILE(" attempt={} in={} out={} ms={} trace_id={}"), info.attempt, info.bytes_in,
-                   info.bytes_out, format_ms(info.total), info.tracing.span.trace());
+    append_format(out, FMT_COMPILE(" attempt={} in={} out={} ms={} trace_id={}"), info.attempt, info.bytes_in,
+                  info.bytes_out, format_ms(info.total), info.tracing.span.trace());
 }
 
 AccessLog::AccessLog(config::Log options) : options_(options), writer_(LogSink(STDOUT_FILENO)) {}

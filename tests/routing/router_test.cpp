@@ -112,6 +112,40 @@ TEST_CASE("variants are rejected among many routes") {
     }
 }
 
+TEST_CASE("the shortcut for a final catch-all route gives the result of the full check") {
+    const Texts firsts{keyed("/a/b"),
+                       keyed("/a/{id}"),
+                       keyed("/a/**"),
+                       keyed("/a/b/"),
+                       "match: { path: /a/b }",
+                       "match: { path: /a/** }",
+                       "match: { path: /a/b, exact: path }",
+                       "match: { path: /a/b, host: a.example }",
+                       "match: { path: /a/b, methods: [PUT] }",
+                       "match: { path: /a/** }, rewrite: { prefix: /a, to: /b }"};
+    const Texts lasts{keyed("/**"), keyed("/**", "scope: [route], key: { required: true }"),
+                      "match: { path: /** }, authorize: { url: 'http://auth/check' }",
+                      "match: { path: /**, host: b.example }, authorize: { url: 'http://auth/check' }"};
+    const auto paths = paths_of({"a", "b", "B", "b.json", "", "..", "%62", "b;x", "i.php"});
+    std::size_t rejected = 0;
+    for (const auto& first : firsts) {
+        for (const auto& last : lasts) {
+            const auto settings = with_routes({first, last});
+            const routing::Router router(settings);
+            for (const auto& path : paths) {
+                auto head = keyed_post(path);
+                head.fields.add("Host", "a.example");
+                const bool is_rejected = routing::select_route(router, head).bypass.has_value();
+                // This header disables the shortcut. Its empty value adds no reading.
+                head.fields.add("SCRIPT_NAME", "");
+                if (is_rejected != routing::select_route(router, head).bypass.has_value()) FAIL(first << last << path);
+                rejected += is_rejected ? 1 : 0;
+            }
+        }
+    }
+    CHECK(rejected > 0);
+}
+
 TEST_CASE("routes have the same policy only if their settings and records are equal") {
     const auto is_same = [](const std::string& first, const std::string& second, const std::string& id = "r1") {
         const auto settings = with_routes({keyed("/a", first), keyed("/b", second) + ", id: " + id});

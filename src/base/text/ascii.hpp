@@ -39,6 +39,7 @@ constexpr std::size_t count_up_to(std::string_view text, char c, std::size_t lim
 /// Compares two strings of equal length, ignoring case. This loop is kept out of iequals() so that iequals() is small
 /// enough to be inlined.
 [[gnu::noinline]] constexpr bool equal_ignoring_case(std::string_view a, std::string_view b) {
+    if (!a.empty() && lower(a.back()) != lower(b.back())) return false;  // Many header names share a prefix.
     return a == b || std::equal(a.begin(), a.end(), b.begin(), [](char x, char y) { return lower(x) == lower(y); });
 }
 
@@ -68,10 +69,18 @@ inline std::string cgi_name(std::string_view name) {
     return out;
 }
 
+/// Lookup table for the letters and digits.
+inline constexpr auto alphanumeric_bytes = [] {
+    std::array<bool, 256> table{};
+    for (char c = '0'; c <= 'z'; ++c) table[static_cast<unsigned char>(c)] = is_alpha(c) || is_digit(c);
+    return table;
+}();
+
 /// Returns true if a header name has a character other than letters, digits and those in `allowed`.
 constexpr bool has_separator_except(std::string_view name, std::string_view allowed) {
     return std::any_of(name.begin(), name.end(), [&](char c) {
-        return !is_alpha(c) && !is_digit(c) && std::find(allowed.begin(), allowed.end(), c) == allowed.end();
+        return !alphanumeric_bytes[static_cast<unsigned char>(c)] &&
+               std::find(allowed.begin(), allowed.end(), c) == allowed.end();
     });
 }
 

@@ -48,8 +48,15 @@ Result<std::string, std::size_t> decode_base64(std::string_view text, Base64 alp
     auto next = out.begin();
     std::uint32_t bits = 0;
     int bit_count = 0;
-    for (std::size_t i = 0; i < length; ++i) {
-        const int value = sextets[static_cast<unsigned char>(text[i])];
+    const auto value_at = [&](std::size_t at) -> int { return sextets[static_cast<unsigned char>(text[at])]; };
+    std::size_t i = 0;
+    for (; i + 4 <= length; i += 4) {
+        const int group = value_at(i) << 18 | value_at(i + 1) << 12 | value_at(i + 2) << 6 | value_at(i + 3);
+        if (group < 0) break;  // The next loop finds the invalid character.
+        for (const int shift : {16, 8, 0}) *next++ = static_cast<char>(group >> shift & 0xFF);
+    }
+    for (; i < length; ++i) {
+        const int value = value_at(i);
         if (value < 0) return i;
         bits = (bits << 6 | static_cast<std::uint32_t>(value)) & 0xFFFFFF;
         bit_count += 6;

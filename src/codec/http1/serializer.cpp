@@ -15,7 +15,11 @@ constexpr std::size_t max_copied_bytes = 4096;
 
 /// Appends `parts` and a line ending. Without parts, it appends the empty line that ends a field section.
 void append_line(std::string& out, const auto&... parts) {
-    (out.append(std::string_view(parts)), ..., out.append("\r\n", 2));
+    // One resize() takes less time than an append() for each part.
+    auto at = out.size();
+    out.resize((at + ... + std::string_view(parts).size()) + 2);
+    const auto write = [&](std::string_view part) { at += part.copy(out.data() + at, part.size()); };
+    (write(parts), ..., write("\r\n"));
 }
 
 /// Formats a message head. `start` holds the three parts of the request line or status line.

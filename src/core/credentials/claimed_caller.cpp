@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <boost/json/monotonic_resource.hpp>
 #include <boost/json/parse.hpp>
 #include <boost/json/serialize.hpp>
 
@@ -14,19 +15,22 @@ namespace oncegate::core {
 namespace {
 
 /// Decodes one segment of a token. It tolerates padding and duplicate names, because the upstream may accept them.
-std::optional<boost::json::object> decode_token_segment(std::string_view segment) {
+std::optional<boost::json::object> decode_token_segment(std::string_view segment,
+                                                        boost::json::monotonic_resource& memory) {
     const auto text = base::decode_base64(base::take_until(segment, '='), base::Base64::url);
     if (!text) return std::nullopt;
     boost::system::error_code error;
-    auto value = boost::json::parse(*text, error);
+    auto value = boost::json::parse(*text, error, &memory);
     if (error || !value.is_object()) return std::nullopt;
     return std::move(value.get_object());
 }
 
 std::optional<std::string> token_caller(std::string_view token) {
-    if (base::count_up_to(token, '.', 2) < 2 || !decode_token_segment(base::take_until(token, '.')))
-        return std::nullopt;
-    const auto claims = decode_token_segment(base::take_until(token, '.'));
+    if (base::count_up_to(token, '.', 2) < 2) return std::nullopt;
+    constexpr std::size_t usual_bytes = 4096;
+    boost::json::monotonic_resource memory(usual_bytes);
+    if (!decode_token_segment(base::take_until(token, '.'), memory)) return std::nullopt;
+    const auto claims = decode_token_segment(base::take_until(token, '.'), memory);
     const auto claim = [&](const char* name) {
         const auto* value = claims ? claims->if_contains(name) : nullptr;
         if (value == nullptr) return std::string();

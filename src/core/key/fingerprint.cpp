@@ -116,7 +116,8 @@ class PartHasher {
 
  private:
     base::Digest hash_header(std::string_view name) const {
-        if (!head_.fields.contains(name)) return hash_optional(std::nullopt);
+        static const auto absent = hash_optional(std::nullopt);
+        if (!head_.fields.contains(name)) return absent;
         const auto value = head_.fields.combined(name).value_or("");
         return base::iequals(name, "Content-Type") ? hash_content_type(value) : hash_optional(value);
     }

@@ -180,11 +180,7 @@ std::string remove_index_script(std::string_view path) {
 
 constexpr std::array script_steps{remove_path_info, remove_script, remove_index_script};
 
-/// Returns true if no step changes `path`.
-bool has_one_reading(std::string_view path) {
-    return path.find_first_of("%\\;") == path.npos && !base::contains(path, "//") && !base::contains(path, "/.") &&
-           !names_script(path);
-}
+constexpr std::string_view script_name = "SCRIPT_NAME";
 
 /// A set of paths within the limits of path_readings(), in the order of insertion.
 class ReadingSet {
@@ -263,11 +259,16 @@ PathSegments lenient_segments(std::string_view path, DotSegments dots) {
     return segments;
 }
 
+bool has_one_reading(std::string_view path, const Fields& fields) {
+    if (!path.starts_with('/')) return true;
+    const auto is_special = [](char c) { return c == '%' || c == '\\' || c == ';'; };
+    return std::ranges::none_of(path, is_special) && !base::contains(path, "//") && !base::contains(path, "/.") &&
+           !names_script(path) && !fields.contains(script_name);
+}
+
 std::optional<std::vector<std::string>> path_readings(std::string_view path, const Fields& fields,
                                                       const KeepsScript& keeps_script) {
-    constexpr std::string_view script_name = "SCRIPT_NAME";
-    if (!path.starts_with('/') || (has_one_reading(path) && !fields.contains(script_name)))
-        return std::vector{std::string(path)};
+    if (has_one_reading(path, fields)) return std::vector{std::string(path)};
     ReadingSet readings;
     readings.add(std::string(path));
     // Gunicorn removes the value of the last such header from the path, with any text before it.

@@ -32,6 +32,9 @@ PathSegments lenient_segments(std::string_view path, DotSegments dots = DotSegme
 /// Returns true if `path` contains `.php`, in any case.
 bool names_script(std::string_view path);
 
+/// Returns true if path_readings() returns only `path`.
+bool has_one_reading(std::string_view path, const Fields& fields);
+
 /// Returns true if a path that names a PHP script must not be read without that script or without the text after it.
 using KeepsScript = std::function<bool(std::string_view path)>;
 
