@@ -90,15 +90,17 @@ Action faulty_decide(const Policy& policy, const OwnRecord& existing, bool may_w
     return real_decide(policy, existing, may_wait);
 }
 
-std::optional<std::string> real_differing_credential(const CredentialSource&, const Record&, std::int64_t) __asm__(
-    "__real__ZN8oncegate4core20differing_credentialB5cxx11ERKNS0_16CredentialSourceERKNS0_6RecordEl");
-std::optional<std::string> faulty_differing_credential(const CredentialSource&, const Record&, std::int64_t) __asm__(
-    "__wrap__ZN8oncegate4core20differing_credentialB5cxx11ERKNS0_16CredentialSourceERKNS0_6RecordEl");
+std::optional<std::string>
+real_differing_credential(const CredentialSource&, const Record&, std::int64_t, CallerProof) __asm__(
+    "__real__ZN8oncegate4core20differing_credentialB5cxx11ERKNS0_16CredentialSourceERKNS0_6RecordElNS0_11CallerProofE");
+std::optional<std::string>
+faulty_differing_credential(const CredentialSource&, const Record&, std::int64_t, CallerProof) __asm__(
+    "__wrap__ZN8oncegate4core20differing_credentialB5cxx11ERKNS0_16CredentialSourceERKNS0_6RecordElNS0_11CallerProofE");
 
 std::optional<std::string> faulty_differing_credential(const CredentialSource& source, const Record& record,
-                                                       std::int64_t now) {
+                                                       std::int64_t now, CallerProof proof) {
     // The tenant header is also compared as a credential, which would prevent the leak.
-    return active_fault == "scope-ignored" ? std::nullopt : real_differing_credential(source, record, now);
+    return active_fault == "scope-ignored" ? std::nullopt : real_differing_credential(source, record, now, proof);
 }
 
 // The build reads each symbol from a single line.
