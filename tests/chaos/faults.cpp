@@ -14,6 +14,7 @@
 #include <string_view>
 #include <utility>
 
+#include "core/credentials/binding.hpp"
 #include "core/policy/presets.hpp"
 #include "core/record/decide.hpp"
 #include "core/record/scope.hpp"
