@@ -63,7 +63,7 @@ class RunnableCommands(OnPostgres, SystemCase):
             if command.startswith("oncegate verify") and path.endswith(("/verify.md", "/production.md")):
                 continue  # pages_test.py runs these commands, with a gateway or a service that saves receipts.
             if command.startswith("oncegate verify") and path.endswith("/policies.md"):
-                continue  # userinfo_test.py runs this command with the tokens of an OpenID provider.
+                continue  # policy_recipes_test.py runs this command with the tokens of two users.
             with self.subTest(path, command=command):
                 self.run_documented(command)
 

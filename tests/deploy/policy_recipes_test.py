@@ -5,6 +5,7 @@ import json
 import pathlib
 import re
 import shlex
+import string
 import uuid
 from datetime import UTC, datetime
 
@@ -15,6 +16,7 @@ from tests.deploy.manual_examples import DEFAULT_ROUTE
 from tests.deploy.snippets import BLOCK, parse_commands
 from tests.harness.cases import SystemCase, merge_config
 from tests.harness.http import request_bytes, response_bytes
+from tests.harness.proxy import run_command
 from tests.harness.tokens import HmacSigner, bearer
 from tests.harness.upstream import CLOSE, Gate
 from tests.harness.waiting import wait_until
@@ -118,6 +120,36 @@ class JwtScope(RecipeCase):
         self.start(self.routes(scope=["jwt:tenant_id"]))
         self.expect(EXECUTED, "k", token=self.token())
         self.expect(REPLAYED, "k", token=self.token(sub="bob"))
+
+
+class VerifiedCallers(RecipeCase):
+    page, title = "how-to/policies.md", "Verify callers"
+
+    def assert_check_passes(self, tokens):
+        check, = (each for each in parse_commands("".join(self.blocks("sh"))) if each.startswith("oncegate verify"))
+        command = check.replace("https://api.example.com", f"http://127.0.0.1:{self.instance.port}")
+        result = run_command(*shlex.split(string.Template(command).substitute(tokens))[1:])
+        self.assertEqual((result.returncode, "Notice" in result.stdout), (0, False), result)
+
+    def test_lookup_passes_the_check_and_refuses_no_first_request(self):
+        users = {"Bearer first": 1, "Bearer second": 1, "Bearer other": 2}
+
+        def respond(request):
+            if request.target != "/api/v1/user":
+                return response_bytes(201, str(uuid.uuid4()).encode())
+            user = users.get(request.get("Authorization"))
+            return response_bytes(200, json.dumps({"id": user}).encode()) if user else response_bytes(403)
+
+        self.app = self.upstream(respond)
+        self.start(self.routes())
+        self.assert_check_passes({"FIRST": "first", "SECOND": "second", "OTHER": "other"})
+        self.assertEqual(self.instance.post("k", fields=bearer("narrow")).status, 201)
+        self.assertEqual(self.instance.post("anonymous").status, 201)
+
+    def test_jwt_passes_the_check_and_refuses_an_invalid_token(self):
+        self.start(self.routes(1))
+        self.assert_check_passes({"FIRST": self.token(), "SECOND": self.token(), "OTHER": self.token(sub="bob")})
+        self.expect((401, "unauthorized"), "k", token=self.token(exp=1))
 
 
 class LateRetries(RecipeCase):

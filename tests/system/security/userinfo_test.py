@@ -5,21 +5,14 @@ import concurrent.futures
 import dataclasses
 import json
 import random
-import re
-import shlex
-import string
 from urllib.parse import urlencode
 
 import pytest
-import yaml
 
-from tests.deploy.documents import read_text
-from tests.deploy.snippets import read_commands
 from tests.harness.cases import OnPostgres, SystemCase
 from tests.harness.client import Connection, keyed
 from tests.harness.http import request_bytes, response_bytes
 from tests.harness.programs import NodeServer
-from tests.harness.proxy import run_command
 from tests.harness.tokens import bearer
 from tests.harness.upstream import Gate
 from tests.harness.waiting import wait_until
@@ -156,27 +149,6 @@ class Userinfo(OnPostgres, SystemCase):
         for operation in earlier:
             self.retry(self.random.choice(proxies), operation)
             self.assertEqual(self.executions(operation), 1, operation)
-
-    @pytest.mark.ci
-    def test_setups_of_the_manual_pass_its_check(self):
-        page = "deploy/docs/how-to/policies.md"
-        check, = (command for command in read_commands(page) if command.startswith("oncegate verify"))
-        section = read_text(page).partition("### Check either setup")[0]
-        setups = re.findall(r"```yaml\n(.*?)```", section, re.DOTALL)
-        self.assertEqual(len(setups), 2)
-        for setup in setups:
-            with self.subTest(setup):
-                self.use_new_store()
-                config = self.settings()
-                url = f"http://127.0.0.1:{self.provider.port}/me"
-                config["routes"][0] |= yaml.safe_load(setup.replace("https://login.example.com/userinfo", url))
-                proxy, before = self.proxy(config), self.app.hits()
-                tokens = {name: self.provider.new_token(user)
-                          for name, user in (("FIRST", "alice"), ("SECOND", "alice"), ("OTHER", "bob"))}
-                command = check.replace("https://api.example.com/v1/payments", f"http://127.0.0.1:{proxy.port}/pay")
-                result = run_command(*shlex.split(string.Template(command).substitute(tokens))[1:])
-                self.assertEqual((result.returncode, "Notice" in result.stdout), (0, False), result)
-                self.assertIn(self.app.hits() - before, (2, 3))
 
     def test_verified_scope_on_a_new_route(self):
         config = self.settings(scope=["auth:X-User"])
