@@ -62,8 +62,8 @@ TEST_CASE("the list of policies has keyed routes and omits pass-through routes")
         "delivery": "sync", "accepted_status": null, "background_retry": false, "request_body_limit": 16777216,
         "signature_header": null,
         "record": {"free_statuses": "307, 308, 401, 403, 407, 409, 419, 421, 423, 425, 429, 408?, 503?, 529?",
-                   "unknown_statuses": "502, 504, 520, 524", "upstream_decides": false, "body_limit": 67108864,
-                   "respect_no_store": false},
+                   "unknown_statuses": "502, 504, 520, 522, 524", "upstream_decides": false,
+                   "body_limit": 67108864, "respect_no_store": false},
         "replay": {"mode": "stored", "marker": "Idempotent-Replayed", "date": "original"},
         "ttl_ms": 259200000, "after_ttl": "execute", "tombstone_ms": 0, "store_down": "reject",
         "status_endpoint": false, "errors": {}})");

@@ -111,6 +111,11 @@ void check_final_response(const ClientRequest& request, const ClientRequest& ori
     }
     const bool is_owner = request.id.caller == original.id.caller;
     const bool is_served = response.field("idempotent-replayed") == "true" || response.status() == 202;
+    // Any caller may learn that the path lacks a slash, but nothing else from that response.
+    if (!is_owner && is_served && response.status() == 307 && response.field("location").ends_with('/')) {
+        return expect(response.body.empty() && response.field("x-response").empty(), request.id.key,
+                      "at the end, another caller received more than the Location of a redirect");
+    }
     const bool is_replayable = snapshot.has_state(core::State::completed) || world().scenario.is_async();
     expect(is_served == (is_owner && is_replayable), request.id.key, "at the end, {} received {} {}",
            is_owner ? "the owner of the record" : "another caller", response.status(),
