@@ -425,6 +425,20 @@ class FindRecord(RecipeCase):
                                                "--scope", f"caller=Bearer {self.token()}"))
 
 
+class ReadsAsPost(RecipeCase):
+    page, title = "concepts/compatibility.md", "Reads that are sent as POST"
+
+    def test_label_selects_only_the_blocked_reads(self):
+        self.app = self.upstream(CLOSE)
+        self.start(self.routes())
+        for path, body in (("/read", {"_method": "GET"}), ("/write", {"amount": 1})):
+            self.expect((502, "executed"), path, body, path=path)
+        command = re.search(r"`oncegate keys (list .*?)`", read_text("deploy/docs", self.page))[1]
+        self.assertEqual(len(json.loads(self.keys("list", "--state", "blocked", "--json"))["records"]), 2)
+        record, = json.loads(self.keys(*command.split(), "--json"))["records"]
+        self.assertIn("/read", json.dumps(record))
+
+
 class RevokedAccess(RecipeCase):
     title = "Revoke access to replays"
 

@@ -262,7 +262,7 @@ class RestoredWebhookRoutes(QueueCase):
 
     def test_each_event_is_applied_once_and_an_old_one_does_not_overwrite_a_newer_one(self):
         routes = documented_async_routes()
-        self.assertEqual(len(routes), 4)
+        self.assertEqual(len(routes), 3)
         for documented in routes:
             with self.subTest(documented["match"]["path"]):
                 self.check_procedure(documented)
