@@ -12,7 +12,7 @@ WITH RECURSIVE keys (sequence, dead_letter, steps) AS (
                         LIMIT 1) n
     WHERE NOT k.dead_letter AND steps < $3
 )
-SELECT f.*
+SELECT f.full_id, f.sequence, f.created_ms, f.due_ms, f.dead_letter, f.cause
 FROM keys k
 CROSS JOIN LATERAL (SELECT full_id, sequence, created_ms, due_ms, dead_letter, cause FROM live_requests
                     WHERE entity <> '' AND entity = $1 AND sequence = k.sequence AND dead_letter = k.dead_letter
