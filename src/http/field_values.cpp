@@ -5,8 +5,6 @@
 #include <algorithm>
 #include <ctime>
 
-#include "base/clock.hpp"
-
 namespace oncegate::http {
 
 namespace {
@@ -80,7 +78,7 @@ std::optional<std::int64_t> parse_http_date(std::string_view value) {
     return std::nullopt;
 }
 
-std::chrono::seconds retry_after(const Fields& fields) {
+std::chrono::seconds retry_after(const Fields& fields, std::int64_t now_seconds) {
     using std::chrono::seconds;
     constexpr seconds max_delay = std::chrono::hours(24);
     const auto value = fields.find("Retry-After");
@@ -88,7 +86,7 @@ std::chrono::seconds retry_after(const Fields& fields) {
     if (const auto delay = base::parse_integer<std::uint32_t>(*value)) return std::min(seconds(*delay), max_delay);
     const auto until = parse_http_date(*value);
     if (!until) return seconds(0);
-    const auto now = parse_http_date(fields.find("Date").value_or("")).value_or(base::unix_time_ms() / 1000);
+    const auto now = parse_http_date(fields.find("Date").value_or("")).value_or(now_seconds);
     return std::clamp(seconds(*until - now), seconds(0), max_delay);
 }
 

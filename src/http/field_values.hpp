@@ -65,8 +65,8 @@ std::optional<std::int64_t> parse_http_date(std::string_view value);
 
 /// Returns the Retry-After delay (RFC 9110, section 10.2.3), capped at 24 hours. Returns zero if the header is missing
 /// or invalid. A date is compared with the Date header if there is one, because the sender's clock may differ from the
-/// local clock.
-std::chrono::seconds retry_after(const Fields& fields);
+/// local Unix time `now_seconds`.
+std::chrono::seconds retry_after(const Fields& fields, std::int64_t now_seconds);
 
 /// Returns true if Content-Type is that of server-sent events.
 inline bool is_event_stream(const Fields& fields) {

@@ -1,5 +1,6 @@
 #include "idempotency/recording.hpp"
 
+#include "base/clock.hpp"
 #include "base/text/ascii.hpp"
 #include "core/policy/grpc.hpp"
 #include "core/record/redirect.hpp"
@@ -79,7 +80,8 @@ Recording::Recording(const proxy::RouteContext& request, http::ResponseHead rece
     outcome_.redirects_elsewhere = core::redirects_elsewhere(*policy_, request.head(), received_);
     outcome_.storability = response_storability(*policy_, received_.fields);
     outcome_.receipt = core::read_receipt(received_.fields);
-    outcome_.retry_after = http::retry_after(received_.fields);
+    if (received_.fields.contains("Retry-After"))
+        outcome_.retry_after = http::retry_after(received_.fields, base::unix_time_ms() / 1000);
 }
 
 void Recording::append(std::string_view data) {

@@ -135,7 +135,7 @@ Task<SpanExporter::SendResult> SpanExporter::send(const std::string& body, std::
     log_status(fmt::format("{}: status {}", authority, status));
     // The OTLP/HTTP specification lists the retryable statuses.
     if (status != 429 && status != 502 && status != 503 && status != 504) co_return SendResult();
-    resume_at_ = base::SteadyClock::now() + http::retry_after(response->head.fields);
+    resume_at_ = base::SteadyClock::now() + http::retry_after(response->head.fields, base::unix_time_ms() / 1000);
     co_return SendResult{.may_retry = true};
 }
 
