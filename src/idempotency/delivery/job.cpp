@@ -11,6 +11,7 @@
 #include "idempotency/store_call.hpp"
 #include "proxy/filters/signature_auth.hpp"
 #include "proxy/request_log.hpp"
+#include "telemetry/logged_labels.hpp"
 
 namespace oncegate::idempotency {
 
@@ -90,7 +91,15 @@ Task<store::StoreResult<typename Command::Output>> DeliveryJob::run_command(cons
     co_return co_await call_store(request_, engine_.store, command);
 }
 
+/// Sets the labels of the access log line. A queued request has none, so they are read from its record.
+Task<void> DeliveryJob::read_labels() {
+    const store::Lookup lookup{token_.id};
+    const auto found = co_await run_command(lookup);
+    if (found && *found) info_.labels = telemetry::logged_labels(request_.config().log, (*found)->summary);
+}
+
 Task<void> DeliveryJob::run() {
+    if (telemetry::logs_labels(request_.config().log) && !policy_.record.labels.empty()) co_await read_labels();
     if (stored_.head.method.empty()) co_return co_await give_up(core::Cause::Kind::unreadable);
     const auto holder = co_await take_guard(request_, engine_.store, message_.attempt.claim());
     if (!holder) co_return co_await postpone();

@@ -43,6 +43,7 @@ class DeliveryJob {
  private:
     template <class Command>
     Task<store::StoreResult<typename Command::Output>> run_command(const Command& command);
+    Task<void> read_labels();
     Task<void> postpone();
     Task<void> run_in_order();
     Task<std::optional<core::QueuePosition>> find_position();

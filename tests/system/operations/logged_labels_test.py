@@ -1,5 +1,6 @@
 """Tests that the access log and the audit events have labels only with `log.keys: plain`."""
 
+from tests.harness.http import response_bytes
 from tests.harness.records_case import RecordsCase, audit_events
 from tests.harness.upstream import CLOSE
 from tests.harness.waiting import wait_until
@@ -34,3 +35,12 @@ class LoggedLabels(RecordsCase):
         proxy = self.settle_payment()
         self.assertFalse(any("labels" in line for line in [*proxy.access_log(4), *audit_events(proxy, 1)]))
         self.assertNotIn("private", proxy.stdout_text() + proxy.stderr_text())
+
+    def test_background_deliveries_follow_the_setting(self):
+        policy = {**POLICY, "delivery": "async", "completer": {"backoff": "1ms..1ms"}}
+        for keys, expected in ("plain", LABELS), ("hash", None):
+            upstream, proxy = self.setup_pair(policy=policy, log={"keys": keys})
+            upstream.respond_once(response_bytes(503, b"", [("Retry-After", "0")]))
+            self.pay(proxy)
+            self.assertEqual({line.get("delivery"): line.get("labels") for line in proxy.access_log(3)},
+                             dict.fromkeys([None, "rescheduled", "delivered"], expected))
