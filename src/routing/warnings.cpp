@@ -90,7 +90,9 @@ std::string webhook_preset_remedy(const Route& route) {
     std::string remedy = "use preset: webhook";
     if (!route.sets_explicitly("scope")) remedy += " with scope: [\"caller?\"], which is the current scope";
     if (!route.policy->preset.empty() && route.policy->preset != "default" && !route.sets_explicitly("key.from"))
-        remedy += "; if the presets differ in key.from, retries of existing keys execute again";
+        remedy +=
+            "; if the presets differ in key.from and keys exist, that requires store.abandon_keys, and their retries "
+            "can execute again";
     return remedy;
 }
 

@@ -255,13 +255,13 @@ void warn_about_senders(const Server& server, const Route& route, std::vector<st
     if (allows_missing_key(policy.key) && !core::signs_key(rule, policy.key))
         warn(
             "the key is not signed, and a request without it is neither queued nor deduplicated; set key.required: "
-            "true if the sender always sends the key; otherwise, set key.from to a signed event ID, after which "
-            "retries of existing keys execute again");
+            "true if the sender always sends the key; otherwise, set key.from to a signed event ID; if keys exist, "
+            "that requires store.abandon_keys, and their retries can execute again");
     // For example, Stripe changes pending_webhooks and Paddle changes notification_id.
     if (rule.event_id && rule.event_id->kind == core::KeyLocation::Kind::json && policy.key.from.size() == 1 &&
         core::uses_signed_content(policy.key))
         warn("a resent event can have another body, but its ID is signed; set key.from to json:" + rule.event_id->name +
-             ", after which retries of existing keys execute again");
+             "; if keys exist, that requires store.abandon_keys, and their retries can execute again");
     const bool rejects_expired = policy.after_ttl == core::AfterTtl::reject;
     if (rule.signs_timestamp() &&
         policy.ttl + (rejects_expired ? policy.tombstone : milliseconds(0)) < 2 * rule.tolerance) {

@@ -156,10 +156,10 @@ class Changes(IdentityCase):
             self.assert_replay_of(first, proxy.post("k", target=target))
 
     def test_narrowed_match_or_removed_key_source_only_warns(self):
-        proxy, config = self.start()
+        proxy, config = self.start({"key": {"from": {"any": ["header:Idempotency-Key", "header:X-Key"]}}})
         first = proxy.post("k")
         for change in ({"match": {"methods": ["PATCH"]}}, {"match": {"path": "/pay"}}, {"idempotency": None},
-                       {"idempotency": {"key": {"from": "header:X-Key"}}}):
+                       {"idempotency": {"key": {"from": "header:Idempotency-Key"}}}):
             before = proxy.stderr_text().count(WARNING)
             proxy.reload(with_routes(config, change))
             proxy.assert_logged(WARNING, count=before + 1)

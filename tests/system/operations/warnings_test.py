@@ -219,16 +219,16 @@ class Remedies(WarningCase):
     def test_remedy_for_a_signed_route_keeps_the_keys_unless_it_says_otherwise(self):
         optional = EVENTS | {"key": {"from": "header:webhook-id", "required": False}}
         required = EVENTS | {"key": {"from": "header:webhook-id", "required": True}}
-        for pattern, before, after in (
+        for pattern, before, after, abandons in (
                 (r"preset: webhook with scope: \S+caller\?", {"preset": "default"},
-                 {"preset": "webhook", "scope": ["caller?"]}),
-                ("use preset: webhook.*execute again", EVENTS | {"preset": "lenient"}, EVENTS),
-                ("key.required: true if the sender always sends", optional, required),
-                ("a signed event ID.*execute again", optional, EVENTS | BODY_ID),
-                ("json:/id.*execute again", EVENTS | {"key": {"from": "signed_content"}}, EVENTS | BODY_ID)):
+                 {"preset": "webhook", "scope": ["caller?"]}, False),
+                ("use preset: webhook", EVENTS | {"preset": "lenient"}, EVENTS, True),
+                ("key.required: true if the sender always sends", optional, required, False),
+                ("a signed event ID", optional, EVENTS | BODY_ID, True),
+                ("json:/id", EVENTS | {"key": {"from": "signed_content"}}, EVENTS | BODY_ID, True)):
             with self.subTest(pattern):
-                _, replayed = self.follow(pattern, [self.signed_route(before)], [self.signed_route(after)])
-                self.assertEqual(replayed, "execute again" not in pattern)
+                _, replayed = self.follow(pattern, [self.signed_route(before)], [self.signed_route(after)], abandons)
+                self.assertEqual(replayed, not abandons)
 
     def test_sender_that_uses_webhook_id_keeps_its_keys(self):
         _, replayed = self.follow("header:webhook-id if your sender sends it", [route("hook", EVENTS)],
