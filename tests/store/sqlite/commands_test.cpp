@@ -186,6 +186,9 @@ TEST_CASE("no SQLite statement scans or sorts a table that grows with the number
             CAPTURE(file.path, step);
             CHECK(step.find("TEMP B-TREE") == std::string::npos);
             CHECK(step.find("AUTOMATIC") == std::string::npos);
+            // A recursive query reads its initial values and `k`, which has a limited number of sort keys.
+            if (step == "SCAN k" || step.find("CONSTANT ROW") != std::string::npos || step.ends_with("VALUES CLAUSE"))
+                continue;
             if (step.starts_with("SCAN") && step.find("subquery") == std::string::npos) CHECK(step == "SCAN routes");
         }
     }
