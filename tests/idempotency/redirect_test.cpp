@@ -21,8 +21,8 @@ std::string post(const std::string& path, const std::string& token) {
 
 TEST_CASE("another caller does not receive a redirect after the record of its target has expired") {
     test::ScriptedPeer upstream([](test::RawSocket& proxy) {
-        const bool is_target = proxy.read_message().head.starts_with("POST /pay/b ");
-        const std::string start = is_target ? "201 Created" : "307 Temporary Redirect\r\nLocation: /pay/b";
+        const bool is_target = proxy.read_message().head.starts_with("POST /pay?b ");
+        const std::string start = is_target ? "201 Created" : "307 Temporary Redirect\r\nLocation: /pay?b";
         proxy.send("HTTP/1.1 " + start + "\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
     });
     test::ProxyUnderTest proxy(upstream.port(), [](config::Config& config) {
@@ -33,13 +33,13 @@ TEST_CASE("another caller does not receive a redirect after the record of its ta
         policy.tombstone = 1h;
     });
     REQUIRE(status_code(proxy.send(post("/pay", "owner")).head) == 307);
-    REQUIRE(status_code(proxy.send(post("/pay/b", "owner")).head) == 201);
+    REQUIRE(status_code(proxy.send(post("/pay?b", "owner")).head) == 201);
     CHECK(status_code(proxy.send(post("/pay", "other")).head) == 409);
 
     proxy.store().advance(61min);
     CHECK(status_code(proxy.send(post("/pay", "other")).head) == 412);
     CHECK(status_code(proxy.send(post("/pay", "owner")).head) == 412);
-    CHECK(status_code(proxy.send(post("/pay/b", "owner")).head) == 412);
+    CHECK(status_code(proxy.send(post("/pay?b", "owner")).head) == 412);
 }
 
 }  // namespace redirect_test
