@@ -75,7 +75,7 @@ class Advice(VerifiedCase):
             proxy = self.proxy(self.unverified_settings())
             pay(proxy, "alice-1", key)
             self.assert_problem(pay(proxy, "alice-2", key), MISMATCH)
-            proxy.assert_logged("to give a new token its replay, verify the caller")
+            proxy.assert_logged("to give a new token its replay, set credentials.identity or --identify")
 
     def test_users_without_a_subject(self):
         proxy = self.proxy(self.unverified_settings())

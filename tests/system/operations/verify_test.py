@@ -92,7 +92,7 @@ class WithProxy(VerifyCase):
     def test_refreshed_token_executes_again_if_the_policy_declares_static_tokens(self):
         proxy = self.start(credentials={"identity": "static_token"})
         result = self.verify(proxy, *REQUEST, *REFRESHED, *OTHER_CALLER, "--key-template", "order-{random}")
-        self.assert_fails(result, "refreshed credential", "executed again", "scope")
+        self.assert_fails(result, "refreshed credential", "executed again", "credentials.identity")
         self.assertEqual(self.server.hits(), 2)
         self.assert_fails(self.verify(proxy, *REQUEST, *REFRESHED), "key that is not a UUID", "executed again")
         self.assertEqual(self.server.hits(), 5)
