@@ -136,6 +136,18 @@ class Recorded(Load):
         return run
 
 
+class Identified(Recorded):
+    """Also aborts the benchmark if an identity lookup names no user, because such a request does less work."""
+
+    def measure(self, seconds, round_index):
+        run = super().measure(seconds, round_index)
+        identified, *failed = (self.proxy.metric("oncegate_identity_lookups_total", route="pay", result=result)
+                               for result in ("identified", "unauthorized", "unavailable", "unusable"))
+        if any(failed) or not identified:
+            raise SystemExit(f"{self.name}: {identified:.0f} lookups succeeded and {sum(failed):.0f} failed")
+        return run
+
+
 class Storm(Load):
     """Sends concurrent duplicates. The only rejection allowed is 409 for a key that is in flight."""
 

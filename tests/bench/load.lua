@@ -3,6 +3,7 @@
 --   post PATH            Send POST requests without a key, each with another body.
 --   spread PATH KEYS     Cycle through KEYS paths of the form PATH/N.
 --   first PREFIX         Send each POST with a new key.
+--   new_token PREFIX     Send each POST with a new key and a new token.
 --   replay PREFIX KEYS   Send POST requests that cycle through KEYS keys.
 --   storm PREFIX         Send each key ten times in a row, across all connections.
 --   mixed PREFIX         Send 70% new keys and 30% retries of the last 10,000 keys.
@@ -63,6 +64,7 @@ function request()
   if mode == "post" then return "POST " .. name .. fill("post", sent, 100000000 + sent % 900000000) end
   if mode == "spread" then return fill("get", sent, name .. "/" .. sent % count) end
   if mode == "first" then return keyed_request(sent) end
+  if mode == "new_token" then return (keyed_request(sent):gsub("Bearer ", "%0" .. name .. "-" .. sent .. "-", 1)) end
   if mode == "replay" then return keyed_request(sent % count, 0) end
   if mode == "storm" then return keyed_request(math.floor(sent / 10)) end
   return mixed()

@@ -29,6 +29,8 @@ http {{
 }}
 """
 UPSTREAM = 'server {{ listen {host}:{port} backlog=1024; default_type application/json; location / {{ return 200 "{body}"; }} }}'
+# Also answers an identity lookup at /me.
+UPSTREAM_WITH_USER = UPSTREAM.replace("location /", """location = /me {{ return 200 '{{"id":17}}'; }} location /""")
 BARE = """upstream app {{ server 127.0.0.1:{upstream}; keepalive 256; keepalive_requests 1000000000; }}
   server {{ listen 127.0.0.1:{port} backlog=1024;
     location / {{ proxy_pass http://app; proxy_http_version 1.1; proxy_set_header Connection ""; }} }}"""

@@ -8,17 +8,17 @@ import tempfile
 
 from tests.bench import size
 from tests.bench.baselines import PgBench, SqliteNaive
-from tests.bench.cases import Http2Load, Load, Recorded, Storm
+from tests.bench.cases import Http2Load, Identified, Load, Recorded, Storm
 from tests.bench.cluster import CLAIM_AND_COMPLETE, READ, Cluster
-from tests.bench.nginx import BARE, CACHE, SAME_WORK, SAME_WORK_TO_HTTP2, UPSTREAM, Nginx, with_http2
+from tests.bench.nginx import BARE, CACHE, SAME_WORK, SAME_WORK_TO_HTTP2, UPSTREAM, UPSTREAM_WITH_USER, Nginx, with_http2
 from tests.bench.proxies import Proxy
 from tests.bench.report import Target, print_cases, print_targets
-from tests.bench.workloads import Guarded
+from tests.bench.workloads import Guarded, OpaqueToken
 from tests.harness.certificates import CertificateAuthority
 
 HOT_KEYS = 200
 COLD_KEYS = 2_000
-GROUPS = ("cpu", "http2", "postgres", "replay", "single", "sqlite", "handoff", "guards")
+GROUPS = ("cpu", "http2", "postgres", "replay", "single", "sqlite", "handoff", "guards", "lookup")
 
 
 class Bench:
@@ -166,6 +166,20 @@ def guards(bench):
         cases.append(bench.add(Recorded(f"opaque token, identity {identity}", proxy, ["first", "g{}"],
                                         bench.options.connections, bench.upstream(), bench.cluster(), workload)))
     bench.target("new key with a guard: requests/s", cases[0], "rate", cases[1], 0.6, at_least=True, goal=0.85)
+
+
+def lookup(bench):
+    """Adds new keys without an identity lookup, with a cached user, and with a new token in every request."""
+    workload, upstream, cases = OpaqueToken(), bench.nginx("upstream-with-user", UPSTREAM_WITH_USER), []
+    policy = {"credentials": {"identity": {"get": "/me", "id": "json:/id"}}}
+    for name, kind, mode, settings in (("no lookup", Recorded, "first", None),
+                                       ("cached user", Identified, "first", policy),
+                                       ("new token", Identified, "new_token", policy)):
+        proxy = bench.proxy(name.replace(" ", "-"), {"url": bench.cluster().new_database()}, upstream,
+                            workload=workload, policy=settings)
+        cases.append(bench.add(kind(f"identity, {name}", proxy, [mode, "l{}"], bench.options.connections, upstream,
+                                    bench.cluster(), workload)))
+    bench.target("cached user: requests/s", cases[1], "rate", cases[0], 0.95, at_least=True)
 
 
 def measure(options, bench):

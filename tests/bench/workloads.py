@@ -115,11 +115,13 @@ class Browser(Sdk):
                 ("Cookie", "; ".join(f"{name}={user_bytes(user, name, 20).hex()}" for name in COOKIES))]
 
 
-class Guarded(Sdk):
-    """An opaque token and a key that is not random, so that each new key needs a guard."""
-
+class OpaqueToken(Sdk):
     def token(self, user):
         return user_bytes(user, "token", 20).hex()
+
+
+class Guarded(OpaqueToken):
+    """An opaque token and a key that is not random, so that each new key needs a guard."""
 
     def keyed(self, number, key):
         return super().keyed(number, f"{key}:pay")
