@@ -2,9 +2,10 @@
 # Source this file after deploy/debian.sh, with the repository root as the working directory.
 # shellcheck shell=bash
 
-deploy_tools=(helm kubectl kube-apiserver kube-controller-manager etcd etcdctl actionlint traefik podman hypercorn)
+deploy_tools=(helm kubectl kube-apiserver kube-controller-manager etcd etcdctl actionlint traefik podman hypercorn
+    gitea)
 deploy_tool_packages=(kubernetes-helm=4 kubernetes-client=1.34 kubernetes-server=1.34 etcd=3 actionlint=1 traefik=3
-    podman=5 runc=1 hypercorn=0.18)
+    podman=5 runc=1 hypercorn=0.18 gitea=1.25)
 
 # Prints the tools that are not on PATH, each after a space.
 missing_deploy_tools() {
