@@ -196,14 +196,15 @@ class Retries(LookupCase):
 
 class Request(LookupCase):
     @repeated_after_timeout
-    def test_headers(self):
+    def test_path_and_headers(self):
         config = self.settings(identity={"get": "/me?fields=id", "id": "json:/id"})
         config["routes"][0]["headers"] = {"request": {"set": {"X-Gateway": "edge", "Cookie": "gateway=1"}}}
+        config["routes"][0]["rewrite"] = {"to": "/v1"}
         fields = [("Cookie", "session=1"), ("X-Tenant-Id", "7"), ("X-Unknown", "1"), ("Accept", "text/html"),
                   ("Accept-Encoding", "gzip"), ("If-None-Match", "*")]
         pay(self.proxy(config), "alice-1", fields=fields)
         (lookup,), (payment,) = self.lookups(), self.payments()
-        self.assertEqual((lookup.target, lookup.body), ("/me?fields=id", b""))
+        self.assertEqual((lookup.target, lookup.body, payment.target), ("/me?fields=id", b"", "/v1/pay"))
         for name in ("Authorization", "Host", "X-Tenant-Id", "X-Gateway", "X-Forwarded-For", "X-Forwarded-Proto"):
             self.assertEqual(lookup.all(name), [payment.get(name)], name)
         for name in ("Cookie", "Idempotency-Key", "Content-Type", "X-Unknown", "If-None-Match"):
