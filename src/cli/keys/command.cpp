@@ -302,6 +302,17 @@ void add_response_options(CLI::App& command, KeysOptions& options) {
         ->excludes(body);
 }
 
+void add_erasure_options(CLI::App& command, KeysOptions& options) {
+    add_scope_options(command, options);
+    command.add_flag("--all", options.all, "Erase the route's records in every scope (instead of --scope)");
+    command.add_flag("--dry-run", options.dry_run, "Count the selected records and list the first 100, but erase none");
+    command
+        .add_option("--until", options.filter.until,
+                    "Erase only records created before this RFC 3339 time, or more than a duration ago (default: now)")
+        ->check(reject_empty_filter)
+        ->type_name("TIME");
+}
+
 /// Adds the options of `keys resolve --from`. The command must already have its other options.
 void add_export_options(CLI::App& command, KeysOptions& options) {
     const auto add = [&](const char* name, std::string& value, const char* type, const char* help) {
@@ -389,14 +400,7 @@ void add_keys_command(CLI::App& program, int& exit_code) {
         add(erase_records, "erase", "Delete the existing records of a scope or route",
             {"--route create-payment --scope 'caller=Bearer a' --reason 'account closed'",
              "--route create-payment --all --dry-run", "--route create-payment --all --reason 'incorrect scope'"});
-    add_scope_options(erase, options);
-    erase.add_flag("--all", options.all, "Erase the route's records in every scope (instead of --scope)");
-    erase.add_flag("--dry-run", options.dry_run, "Count the selected records and list the first 100, but erase none");
-    erase
-        .add_option("--until", options.filter.until,
-                    "Erase only records created before this RFC 3339 time, or more than a duration ago (default: now)")
-        ->check(reject_empty_filter)
-        ->type_name("TIME");
+    add_erasure_options(erase, options);
 
     for (auto* command : {&show, &release, &resolve, &redeliver}) add_record_options(*command, options);
     for (auto* command : {&release, &resolve, &redeliver, &erase}) add_audit_options(*command, options);

@@ -15,7 +15,7 @@ namespace {
 
 /// A value is never changed to make it valid, because the values of two callers could then become equal.
 Result<std::string_view, Error> header_value_at(const base::JsonDocument& document, std::string_view pointer) {
-    const auto text = core::identifier_at(document, pointer);
+    auto text = core::identifier_at(document, pointer);
     if (text && (std::ranges::any_of(*text, base::is_control) || base::trim_ows(*text) != *text))
         return Error{"is not valid in a header"};
     return text;
