@@ -57,6 +57,7 @@ std::optional<std::string> canonical_address(std::string_view text) {
 }
 
 bool is_loopback(std::string_view host) {
+    if (host == "127.0.0.1") return true;  // A sidecar asks this for every request.
     if (in_addr address{}; inet_aton(std::string(host).c_str(), &address) != 0)
         return ntohl(address.s_addr) >> 24 == IN_LOOPBACKNET;
     static const std::array networks{*Cidr::parse("::ffff:127.0.0.0/104"), *Cidr::parse("::1")};

@@ -50,6 +50,7 @@ constexpr std::size_t max_connection_option_bytes = 1024;
 
 std::size_t connection_option_bytes(const http::Fields& fields) {
     std::size_t bytes = 0;
+    if (!fields.contains("Connection") && !fields.contains("Upgrade")) return bytes;
     for (const auto field : fields) {
         if (base::iequals(field.name, "Connection") || base::iequals(field.name, "Upgrade"))
             bytes += field.value.size();

@@ -30,7 +30,11 @@ std::string json_string(std::string_view text) {
 /// Formats milliseconds with three decimals.
 std::string format_ms(std::chrono::nanoseconds duration) {
     const auto us = std::max<std::int64_t>(0, (duration.count() + 500) / 1000);
-    return fmt::format(FMT_COMPILE("{}.{:03}"), us / 1000, us % 1000);
+    // The digits of 1000 + n supply the leading zeros in much less time than a format with a width.
+    auto text = std::to_string(us / 1000);
+    const auto point = text.size();
+    text.append(fmt::format_int(1000 + us % 1000).data(), 4)[point] = '.';
+    return text;
 }
 
 void append_json_labels(std::string& out, const std::vector<core::Label>& labels) {

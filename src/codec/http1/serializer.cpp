@@ -1,5 +1,7 @@
 #include "codec/http1/serializer.hpp"
 
+#include <algorithm>
+
 #include <fmt/format.h>
 #include <boost/beast/core/buffers_range.hpp>
 #include <boost/beast/http/chunk_encode.hpp>
@@ -13,36 +15,53 @@ namespace {
 /// Copying up to this many body bytes is cheaper than a gather write.
 constexpr std::size_t max_copied_bytes = 4096;
 
-/// Appends `parts` and a line ending. Without parts, it appends the empty line that ends a field section.
-void append_line(std::string& out, const auto&... parts) {
-    // One resize() takes less time than an append() for each part.
-    auto at = out.size();
-    out.resize((at + ... + std::string_view(parts).size()) + 2);
-    const auto write = [&](std::string_view part) { at += part.copy(out.data() + at, part.size()); };
-    (write(parts), ..., write("\r\n"));
-}
+/// The lines of a field section. Copying each part into a string that is already long enough takes much less time than
+/// appending it.
+class Lines {
+ public:
+    explicit Lines(std::size_t expected_bytes) : text_(expected_bytes, '\0') {}
+
+    /// Adds `parts` and a line ending.
+    void add(const auto&... parts) {
+        const auto end = (size_ + ... + std::string_view(parts).size()) + 2;
+        if (end > text_.size()) text_.resize(end);
+        char* next = text_.data() + size_;
+        const auto write = [&](std::string_view part) { next = std::copy_n(part.data(), part.size(), next); };
+        (write(parts), ..., write("\r\n"));
+        size_ = end;
+    }
+
+    /// Returns the lines, followed by the empty line that ends the section.
+    std::string finish() && {
+        add();
+        text_.resize(size_);
+        return std::move(text_);
+    }
+
+ private:
+    std::string text_;
+    std::size_t size_ = 0;
+};
 
 /// Formats a message head. `start` holds the three parts of the request line or status line.
 std::string format_head(const std::array<std::string_view, 3>& start, const http::Fields& fields,
                         const Framing& framing) {
     constexpr std::size_t max_generated_bytes = 128;
-    std::string text;
-    text.reserve(start[1].size() + start[2].size() + fields.text_bytes() + 4 * fields.size() + max_generated_bytes);
-    append_line(text, start[0], " ", start[1], " ", start[2]);
+    Lines lines(start[1].size() + start[2].size() + fields.text_bytes() + 4 * fields.size() + max_generated_bytes);
+    lines.add(start[0], " ", start[1], " ", start[2]);
     const fmt::format_int length(framing.length.value_or(0));
     bool length_pending = framing.length.has_value();
     for (const auto [name, value] : fields) {
         if (base::iequals(name, "Content-Length")) {
-            if (std::exchange(length_pending, false)) append_line(text, name, ": ", length.c_str());
+            if (std::exchange(length_pending, false)) lines.add(name, ": ", length.c_str());
         } else if (!base::iequals(name, "Transfer-Encoding")) {
-            append_line(text, name, ": ", value);
+            lines.add(name, ": ", value);
         }
     }
-    if (length_pending) append_line(text, "Content-Length: ", length.c_str());
-    if (framing.chunked) append_line(text, "Transfer-Encoding: chunked");
-    if (!framing.connection.empty()) append_line(text, "Connection: ", framing.connection);
-    append_line(text);
-    return text;
+    if (length_pending) lines.add("Content-Length: ", length.c_str());
+    if (framing.chunked) lines.add("Transfer-Encoding: chunked");
+    if (!framing.connection.empty()) lines.add("Connection: ", framing.connection);
+    return std::move(lines).finish();
 }
 
 }  // namespace
@@ -94,9 +113,9 @@ typename Serializer<is_request>::Buffers Serializer<is_request>::encode(BodyPart
         if (collected > 0) serializer_.consume(std::exchange(collected, 0));
     }
     if (with_trailers) {
-        std::string text;
-        for (const auto [name, value] : trailers) append_line(text, name, ": ", value);
-        append_line(text);
+        Lines lines(trailers.text_bytes());
+        for (const auto [name, value] : trailers) lines.add(name, ": ", value);
+        const auto text = std::move(lines).finish();
         collect(needs_next_part, beast::http::make_chunk_last(boost::asio::const_buffer(text.data(), text.size())));
     }
     const auto copied = boost::asio::buffer(output_);

@@ -5,6 +5,7 @@
 #include <cstdlib>
 #include <string>
 
+#include "base/remembered.hpp"
 #include "base/text/ascii.hpp"
 #include "base/text/fold.hpp"
 #include "core/credentials/id_names.hpp"
@@ -123,23 +124,12 @@ NameClass classify_parameter(std::string_view name) {
                                                                                               : NameClass::varying;
 }
 
-/// Returns `classify(name)`. Each thread keeps the recent results, because the requests of an API repeat few names.
-template <auto classify>
-NameTraits remembered(std::string_view name) {
-    constexpr std::size_t max_name_bytes = 64;
-    thread_local std::array<std::pair<std::string, NameTraits>, 1024> results;
-    if (name.empty() || name.size() > max_name_bytes) return classify(name);
-    auto& entry = results[std::hash<std::string_view>()(name) % results.size()];
-    if (entry.first != name) entry = {std::string(name), classify(name)};
-    return entry.second;
-}
-
 }  // namespace
 
 NameTraits traits_of(CredentialKind kind, std::string_view name) {
     switch (kind) {
-        case CredentialKind::header: return remembered<find_header_traits>(name);
-        case CredentialKind::cookie: return remembered<find_cookie_traits>(name);
+        case CredentialKind::header: return base::remembered<find_header_traits>(name);
+        case CredentialKind::cookie: return base::remembered<find_cookie_traits>(name);
         case CredentialKind::query: return {classify_parameter(name)};
         case CredentialKind::client_cert: return {NameClass::secret};
     }

@@ -5,6 +5,7 @@
 
 #include <boost/endian/conversion.hpp>
 #include "base/json/canonical_hash.hpp"
+#include "base/remembered.hpp"
 #include "base/text/ascii.hpp"
 #include "http/content_coding.hpp"
 #include "http/routing/variants.hpp"
@@ -34,11 +35,9 @@ base::Digest hash_common(std::string_view value) {
     return value == "POST" ? post : hash_optional(value);
 }
 
-/// Hashes the canonical form of a Content-Type. The result is computed in advance for the usual type.
-base::Digest hash_content_type(std::string_view value) {
-    static const auto json_digest = hash_optional(canonical_content_type("application/json"));
-    return value == "application/json" ? json_digest : hash_optional(canonical_content_type(value));
-}
+base::Digest hash_content_type(std::string_view value) { return hash_optional(canonical_content_type(value)); }
+
+base::Digest hash_path(std::string_view path) { return hash_optional(canonical_path(path)); }
 
 /// Hashes a value that is empty in many requests, at no cost in that case.
 base::Digest hash_unless_empty(std::string_view value) { return value.empty() ? base::Digest{} : hash_optional(value); }
@@ -52,11 +51,10 @@ base::Digest tagged(std::string_view tag, const base::Digest& digest) {
     return hash.finish();
 }
 
-/// Returns the same hash for all spellings of the request's path.
-base::Digest hash_any_spelling(const http::RequestHead& head) {
+/// Returns the same hash for all spellings of a path.
+base::Digest hash_any_spelling(std::string_view path) {
     base::Sha256 hash;
-    for (const auto& segment : http::lenient_segments(http::split_target(head.target).path))
-        hash.update_prefixed(base::to_lower(segment));
+    for (const auto& segment : http::lenient_segments(path)) hash.update_prefixed(base::to_lower(segment));
     return hash.finish();
 }
 
@@ -103,9 +101,9 @@ class PartHasher {
     base::Digest hash(const FingerprintPart& part) const {
         switch (part.kind) {
             case FingerprintPart::Kind::method: return hash_common(head_.method);
-            case FingerprintPart::Kind::path: return hash_optional(canonical_path(target_.path));
+            case FingerprintPart::Kind::path: return base::remembered<hash_path>(target_.path);
             case FingerprintPart::Kind::query: return hash_common(canonical_query(target_.query));
-            case FingerprintPart::Kind::host: return hash_unless_empty(canonical_host(head_));
+            case FingerprintPart::Kind::host: return base::remembered<hash_unless_empty>(canonical_host(head_));
             case FingerprintPart::Kind::operation: return hash_unless_empty(operation_headers(head_.fields));
             case FingerprintPart::Kind::header: return hash_header(part.name);
             case FingerprintPart::Kind::body: return hash_body();
@@ -119,7 +117,7 @@ class PartHasher {
         static const auto absent = hash_optional(std::nullopt);
         if (!head_.fields.contains(name)) return absent;
         const auto value = head_.fields.combined(name).value_or("");
-        return base::iequals(name, "Content-Type") ? hash_content_type(value) : hash_optional(value);
+        return base::iequals(name, "Content-Type") ? base::remembered<hash_content_type>(value) : hash_optional(value);
     }
 
     base::Digest hash_body() const {
@@ -199,7 +197,8 @@ Fingerprint fingerprint(const FingerprintRule& rule, const http::RequestHead& he
     for (const auto& part : rule.include) {
         base::Digest digest = parts.hash(part);
         hash.update(digest);
-        if (part.kind == FingerprintPart::Kind::path) digest = hash_any_spelling(head);
+        if (part.kind == FingerprintPart::Kind::path)
+            digest = base::remembered<hash_any_spelling>(http::split_target(head.target).path);
         result.parts.push_back(boost::endian::load_big_u64(digest.data()));
     }
     result.digest = hash.finish();

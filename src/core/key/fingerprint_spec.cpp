@@ -24,7 +24,12 @@ constexpr std::string_view ignore_prefix = "ignore:";
 /// Appends a space, `prefix` and `name` to a spec. Percent-encodes '%' and any byte that is not visible ASCII.
 void append_word(std::string& out, std::string_view prefix, std::string_view name) {
     static constexpr auto unescaped = boost::urls::grammar::lut_chars(boost::urls::grammar::vchars) - '%';
-    out.append(" ").append(prefix).append(boost::urls::encode(name, unescaped));
+    out.append(" ").append(prefix);
+    if (std::ranges::all_of(name, unescaped)) {
+        out.append(name);
+    } else {
+        out.append(boost::urls::encode(name, unescaped));
+    }
 }
 
 std::string unescape(std::string_view word) {
@@ -41,7 +46,8 @@ std::optional<Enum> parse_enum(std::string_view word) {
 void append_part(std::string& out, const FingerprintPart& part) {
     if (part.kind == FingerprintPart::Kind::header) return append_word(out, "header:", base::to_lower(part.name));
     if (part.kind == FingerprintPart::Kind::json) return append_word(out, "json:", part.name);
-    out.append(" ").append(to_string(part.kind));
+    out.push_back(' ');
+    out.append(to_string(part.kind));
 }
 
 std::optional<FingerprintPart> parse_spec_part(std::string_view word) {

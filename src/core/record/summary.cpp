@@ -43,6 +43,8 @@ std::string digest_of_key(const RecordId& id, std::string_view key) {
 bool is_continuation_byte(char c) { return (static_cast<unsigned char>(c) & 0xC0) == 0x80; }
 
 void append_summary_value(std::string& out, std::string_view value, std::size_t limit = max_summary_value_bytes) {
+    if (value.size() <= limit && std::ranges::all_of(value, [](char c) { return c >= ' ' && c <= '~'; }))
+        return out.append(value).push_back('\0');
     const bool is_text = base::is_utf8(value);
     const auto end = out.size() + limit;
     for (const char c : value) {

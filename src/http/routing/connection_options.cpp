@@ -48,6 +48,7 @@ bool for_each_protocol(const Fields& fields, Visit visit) {
 }  // namespace
 
 ConnectionOptions::ConnectionOptions(const Fields& fields) {
+    if (!fields.contains("Connection")) return;
     for (const auto field : fields) {
         if (!base::iequals(field.name, "Connection")) continue;
         for_each_element(field.value, [this](std::string_view option) {
