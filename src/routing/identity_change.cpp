@@ -23,6 +23,11 @@ std::string describe_changes(const SettingChanges& changes) {
         if (change.setting == IdentitySetting::scope) values = fmt::format("based on {}", values);
         if (change.setting == IdentitySetting::route_id && changes.size() == 1)
             values += fmt::format("; set id: {} to keep the keys", change.before);
+        if (change.setting == IdentitySetting::order) {
+            values +=
+                "; new events would be compared with the values of the old fields and could be discarded, so also give "
+                "the route another id, unless the fields were only renamed";
+        }
         return fmt::format("{} ({})", display_name(change.setting), values);
     });
 }
@@ -191,7 +196,7 @@ class ChangeFinder {
     /// Notes the access rules that `next` lacks, if it finds the records despite `changes`.
     void compare_access_rules(const RouteIdentity& next, const SettingChanges& changes) {
         const auto keeps_record_ids = [&](const SettingChange& change) {
-            return change.setting == IdentitySetting::key_sources ||
+            return change.setting == IdentitySetting::key_sources || change.setting == IdentitySetting::order ||
                    (change.setting == IdentitySetting::route_id && !stored_.scope_has_route);
         };
         if (std::ranges::all_of(changes, keeps_record_ids)) {

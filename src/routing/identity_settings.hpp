@@ -28,6 +28,7 @@ struct KeyDerivation {
     Value trusted_proxies;   ///< Present if the scope has `client_ip`.
     Value proxy_protocol;    ///< Present if the scope has `client_ip`.
     Value signed_payload;    ///< The hash of the payload template. Present if the signed content is a key source.
+    Value order;             ///< The fields of `order`, if it is set. They decide which events are compared.
 };
 
 /// A property in which a route can differ from the route that wrote a record.
@@ -44,6 +45,7 @@ enum class IdentitySetting : std::uint8_t {
     trusted_proxies,
     signed_payload,
     random_key_scope,
+    order,
     key_sources,
 };
 
@@ -90,6 +92,7 @@ inline constexpr IdentitySettingRow identity_settings[] = {
     {IdentitySetting::signed_payload, "signature", &KeyDerivation::signed_payload, absent_means_unused},
     {IdentitySetting::random_key_scope, "the scope of random keys", &KeyDerivation::random_key_scope,
      absent_means_unused, "scope for random keys"},
+    {IdentitySetting::order, "order", &KeyDerivation::order, absent_means_unused},
     {IdentitySetting::key_sources, "key.from", nullptr, absent_means_unused},
 };
 

@@ -69,6 +69,7 @@ RouteIdentity policy_identity(const config::Route& route, const config::Server& 
     if (identity.scope_has_route || policy.stores_requests()) keys.route_id = identity.id;
     if (route.signature && core::uses_signed_content(policy.key))
         keys.signed_payload = hash_setting("payload", core::payload_template(route.signature->payload));
+    if (policy.order) keys.order = fmt::format("json:{} by json:{}", policy.order->entity, policy.order->sequence);
     return identity;
 }
 
@@ -188,7 +189,8 @@ SettingChanges changed_settings(const RouteIdentity& previous, const RouteIdenti
     const auto& before = previous.keys;
     const auto& after = next.keys;
     for (const auto& row : identity_settings) {
-        if (row.member == nullptr) continue;
+        // A route with another ID remembers its own entities.
+        if (row.member == nullptr || (row.setting == IdentitySetting::order && previous.id != next.id)) continue;
         const auto from = effective_value(before, row);
         // The records of `previous` can depend on the route ID even if those of `next` do not.
         const auto to = row.setting == IdentitySetting::route_id ? next.id : effective_value(after, row);

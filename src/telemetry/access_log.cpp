@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <boost/json/serialize.hpp>
 #include <chrono>
 
 #include "base/clock.hpp"
@@ -27,6 +28,11 @@ std::string json_string(std::string_view text) {
     return out;
 }
 
+/// Quotes a key or a label. Valid text stays as it is, so that a search finds it here and in the audit events.
+std::string json_text(std::string_view text) {
+    return base::is_utf8(text) && !base::has_control_character(text) ? boost::json::serialize(text) : json_string(text);
+}
+
 /// Formats milliseconds with three decimals.
 std::string format_ms(std::chrono::nanoseconds duration) {
     const auto us = std::max<std::int64_t>(0, (duration.count() + 500) / 1000);
@@ -39,7 +45,7 @@ std::string format_ms(std::chrono::nanoseconds duration) {
 
 void append_json_labels(std::string& out, const std::vector<core::Label>& labels) {
     out.append(R"(,"labels":{)");
-    for (const auto& label : labels) out.append(json_string(label.name) + ':' + json_string(label.value) + ',');
+    for (const auto& label : labels) out.append(json_string(label.name) + ':' + json_text(label.value) + ',');
     out.back() = '}';
 }
 
@@ -53,7 +59,7 @@ void append_json_line(std::string& out, const RequestInfo& info, std::int64_t un
                               R"("key_hash":"{}")"),
                   base::format_time(unix_ms), json_string(info.route), info.method, json_string(info.path), info.status,
                   name_of(info.outcome), info.key_hash);
-    if (!info.key.empty()) out.append(R"(,"key":)").append(json_string(info.key));
+    if (!info.key.empty()) out.append(R"(,"key":)").append(json_text(info.key));
     if (!info.labels.empty()) append_json_labels(out, info.labels);
     append_format(out, FMT_COMPILE(R"(,"fingerprint":"{}","attempt":{},"replayed":{})"), info.fingerprint, info.attempt,
                   info.replayed);
@@ -79,8 +85,8 @@ void append_text_line(std::string& out, const RequestInfo& info, std::int64_t un
     if (!info.delivery.empty()) out.append(" delivery=").append(info.delivery);
     if (!info.repeat.empty()) out.append(" repeat=").append(info.repeat);
     append_format(out, FMT_COMPILE(" route={} key_hash={}"), or_dash(info.route), or_dash(info.key_hash));
-    if (!info.key.empty()) out.append(" key=").append(json_string(info.key));
-    for (const auto& label : info.labels) out.append(" label." + label.name + '=' + json_string(label.value));
+    if (!info.key.empty()) out.append(" key=").append(json_text(info.key));
+    for (const auto& label : info.labels) out.append(" label." + label.name + '=' + json_text(label.value));
     append_format(out, FMT_COMPILE(" attempt={} in={} out={} ms={} trace_id={}"), info.attempt, info.bytes_in,
                   info.bytes_out, format_ms(info.total), info.tracing.span.trace());
 }

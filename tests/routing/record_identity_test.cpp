@@ -63,6 +63,21 @@ TEST_CASE("a change of the route ID, the scope or the normalization of keys is r
     CHECK(refuses(change_of({before, rest}, {after, rest}), setting));
 }
 
+TEST_CASE("other fields in order are refused, because new events would be compared with the old values") {
+    const auto ordered = [](const std::string& fields, const std::string& route = "name: pay") {
+        return Routes{keyed("scope: [route], delivery: async, order: { " + fields + " }", route)};
+    };
+    const auto before = ordered("entity: 'json:/id', sequence: 'json:/created'");
+    const std::string fields =
+        GENERATE("entity: 'json:/id', sequence: 'json:/version'", "entity: 'json:/other', sequence: 'json:/created'");
+    CHECK(refuses(change_of(before, ordered(fields)), "could be discarded"));
+    CHECK_FALSE(refuses(change_of(before, ordered(fields, "name: new")), "could be discarded"));
+    // A route that 1.5.0 has stored also lacks the fields.
+    const Routes unordered{keyed("scope: [route], delivery: async")};
+    CHECK(is_accepted(change_of(unordered, before)));
+    CHECK(is_accepted(change_of(before, unordered)));
+}
+
 TEST_CASE("trusted proxies matter only to a scope with the client's address") {
     const std::string trusted = ", trusted_proxies: [10.0.0.0/8]";
     const Routes by_address{keyed("scope: [client_ip]")};

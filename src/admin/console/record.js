@@ -32,6 +32,8 @@ const recorded_error_advice = 'Retries from the same caller receive this error u
   + 'have executed before it failed, so release the key only if the data of your service shows that it did not.';
 const async_advice = 'This route queues its requests, so a retry from the same caller receives the acknowledgment, not '
   + 'the recorded response.';
+const discarded_advice = 'The event was discarded instead of being delivered, because a newer one for its entity had '
+  + 'been sent.';
 /** The values of `delivery.cause` while a redelivered request has not failed. */
 const pending_causes = ['redelivered', 'sending', 'waiting', 'next_in_order', 'backlog', 'busy', 'requeued'];
 
@@ -92,6 +94,7 @@ const make_terms = (pairs) => Object.entries(pairs).filter(([, value]) => value 
 
 function advice_for(record) {
   if (record.async && record.state === 'completed') return async_advice;
+  if (record.cause === 'superseded') return discarded_advice;
   if (has_recorded_error(record)) return recorded_error_advice;
   return record.operation_id && has_unknown_outcome(record) ? receipt_advice : advice[display_state(record)];
 }

@@ -125,6 +125,10 @@ bool is_maybe_executed(const RecordDetails& details) {
     return details.request && details.request->dead_lettered && details.request->maybe_executed;
 }
 
+bool is_discarded(const Record& record) {
+    return record.state == State::not_replayable && record.cause.kind == core::Cause::Kind::superseded;
+}
+
 std::vector<std::string_view> release_effects(const Record& record, const RecordDetails& details) {
     // A response that the upstream did not send, or a server error, does not show that the request had an effect.
     const bool has_upstream_result = record.state == State::completed && record.cause.empty() &&
@@ -133,8 +137,9 @@ std::vector<std::string_view> release_effects(const Record& record, const Record
     if (record.fingerprint.operation) {
         effects.emplace_back("has_receipt");
     } else {
-        effects.emplace_back(has_upstream_result || record.state == State::not_replayable ? "has_executed"
-                                                                                          : "may_have_executed");
+        // A discarded event may have had a failed attempt.
+        const bool is_unstored = record.state == State::not_replayable && !is_discarded(record);
+        effects.emplace_back(has_upstream_result || is_unstored ? "has_executed" : "may_have_executed");
     }
     // A record in flight can be released only while its stored request is queued.
     if (details.request || record.state == State::in_flight) effects.emplace_back("discards_request");

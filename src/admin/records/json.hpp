@@ -55,6 +55,9 @@ std::string_view display_state(const core::Record& record, const RecordDetails& 
 bool has_state(const core::Record& record, const RecordDetails& details, std::string_view name);
 /// Returns true if the stored request is a dead letter whose last attempt may have been executed.
 bool is_maybe_executed(const RecordDetails& details);
+/// Returns true for an event that `order` has discarded. Its state is `not_replayable`, although it was not delivered.
+bool is_discarded(const core::Record& record);
+
 /// Returns what a release of the record would mean. The first value is `has_receipt`, `has_executed` or
 /// `may_have_executed`, and `discards_request` can follow. `oncegate keys` and the console show one sentence for each.
 std::vector<std::string_view> release_effects(const core::Record& record, const RecordDetails& details);

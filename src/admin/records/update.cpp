@@ -46,9 +46,13 @@ AuditResult superseded() {
     return rejected(409, "concurrent change", "The record was modified concurrently. Check its current state.");
 }
 
+constexpr std::string_view discarded_text =
+    "The event was discarded instead of being delivered, because a newer one for its entity had been sent";
+
 /// Returns the 409 error for a record whose state does not allow the change.
-AuditResult state_conflict(State state) {
-    switch (state) {
+AuditResult state_conflict(const Record& record) {
+    if (is_discarded(record)) return rejected(409, "state is not_replayable", std::string(discarded_text) + '.');
+    switch (record.state) {
         case State::in_flight:
             return rejected(409, "state is in_flight",
                             "A request with this key is in progress. Wait until it finishes. If its instance has "
@@ -73,14 +77,14 @@ AuditResult state_conflict(State state) {
 /// Checks that an operator may release (delete) a record. `name` is the record's current state as the API shows it, and
 /// `expected` is the state that the operator specified, if any. A finished record is released only if the two match, so
 /// that an operator with outdated information cannot delete a newly recorded response.
-Result<void, AuditResult> validate_release(State state, std::string_view name, std::string_view expected) {
+Result<void, AuditResult> validate_release(const Record& record, std::string_view name, std::string_view expected) {
     const auto outcome = fmt::format("state is {}", name);
     if (!expected.empty() && expected != name)
         return rejected(409, outcome,
                         fmt::format("The record was not released because its current state is {}.", name));
     // Never release a record that was in flight when it was read. Its attempt may have completed since then, and
     // deleting the record would lose the response.
-    if (state == State::in_flight) return state_conflict(state);
+    if (record.state == State::in_flight) return state_conflict(record);
     if (!expected.empty()) return {};
     const auto hint =
         fmt::format(" To release it anyway, specify the state \"{0}\" (on the command line, --state {0}).", name);
@@ -89,7 +93,8 @@ Result<void, AuditResult> validate_release(State state, std::string_view name, s
             409, outcome,
             fmt::format("{}. Releasing the record lets a retry execute the request again.{}", reason, hint));
     };
-    switch (state) {
+    if (is_discarded(record)) return rejected(409, outcome, fmt::format("{}.{}", discarded_text, hint));
+    switch (record.state) {
         case State::completed: return needs_confirmation("The request is completed and retries receive its response");
         case State::not_replayable:
             return needs_confirmation("The request was executed, but its response was not stored");
@@ -165,7 +170,7 @@ Task<Result<idempotency::Claim, AuditResult>> take_over(store::Store& store, con
     auto outcome = co_await idempotency::take_over(store, nullptr, std::move(operation), record);
     if (outcome.has_error()) co_return failed(outcome.error(), StoreAccess::write);
     if (const auto* existing = std::get_if<idempotency::RecordPtr>(&*outcome))
-        co_return *existing ? state_conflict((*existing)->state) : not_found();
+        co_return *existing ? state_conflict(**existing) : not_found();
     co_return std::get<idempotency::Claim>(std::move(*outcome));
 }
 
@@ -223,7 +228,7 @@ std::string read_expected_state(JsonBody& body) {
 Task<AuditResult> try_release(const Services& services, const Target& target, const AuditEvent&,
                               const std::string& expected) {
     const auto& record = target.record;
-    if (const auto valid = validate_release(record.state, target.state, expected); !valid) co_return valid.error();
+    if (const auto valid = validate_release(record, target.state, expected); !valid) co_return valid.error();
     if (record.state != State::unknown) {
         store::Delete deletion{record.id};
         deletion.created_ms = record.created_ms;
@@ -243,7 +248,7 @@ Task<AuditResult> try_resolve(const Services& services, const Target& target, co
                               const SuppliedResponse& supplied) {
     auto& store = services.store;
     const auto& record = target.record;
-    if (record.state != State::unknown) co_return state_conflict(record.state);
+    if (record.state != State::unknown) co_return state_conflict(record);
     const auto claim = co_await take_over(store, record);
     if (claim.has_error()) co_return claim.error();
     const idempotency::Ending completion =
@@ -260,7 +265,7 @@ bool read_allow_duplicate(JsonBody& body) { return body.flag("maybe_executed"); 
 Task<AuditResult> try_redeliver(const Services& services, const Target& target, const AuditEvent& event,
                                 bool allow_duplicate) {
     const auto& record = target.record;
-    if (record.state != State::unknown) co_return state_conflict(record.state);
+    if (record.state != State::unknown) co_return state_conflict(record);
     if (target.maybe_executed && !allow_duplicate && !allows_duplicates(*services.status.config(), record)) {
         co_return rejected(409, "may have been executed",
                            "The last attempt may have been executed, and the route does not allow duplicates "

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <boost/algorithm/string/erase.hpp>
 #include <string_view>
 #include <unordered_set>
 
@@ -38,10 +39,29 @@ std::string likely_match(const ListedRecord& record) {
     return number.kind == base::JsonText::Kind::number ? number.value : match_text(text);
 }
 
-/// Returns why the export proves nothing about a blocked record, or an empty string. `line` is null if there is none,
-/// and `records` is the number of records with the label.
-std::string ambiguity(const ListedRecord& record, const std::string& name, const ExportLine* line,
-                      std::size_t records) {
+/// Returns the same text for values that a column type or a spreadsheet may have turned into each other, such as "007",
+/// "7.00" and "7 ". It ignores case, punctuation, spaces, leading zeros and a fraction of zero.
+std::string loose_form(std::string_view value) {
+    std::string text(value);
+    boost::algorithm::erase_all(text, "\xC2\xA0");  // no-break space
+    if (const auto last = text.find_last_not_of("0 "); last != text.npos && text[last] == '.') text.resize(last);
+    std::erase_if(
+        text, [](char c) { return static_cast<unsigned char>(c) < 0x80 && !base::is_alpha(c) && !base::is_digit(c); });
+    return base::to_lower(text.erase(0, text.find_first_not_of('0')));
+}
+
+/// What the export and the other records say about the label of a blocked record.
+struct LabelUses {
+    const ExportLine* line = nullptr;
+    std::size_t similar_line = 0;  ///< A line of no listed record with the same loose_form(), or 0.
+    std::size_t records = 0;       ///< The number of records with the label.
+};
+
+/// Returns why the export proves nothing about a blocked record, or an empty string.
+std::string ambiguity(const ListedRecord& record, const std::string& name, const std::string& written_at,
+                      const LabelUses& uses) {
+    const auto [line, similar_line, records] = uses;
+    if (record.created_at > written_at) return "it is newer than the file; export again";
     if (record.label.empty()) return fmt::format("it has no label {}", name);
     const auto label = format_label(name, record.label);
     if (!record.is_exact)
@@ -52,6 +72,8 @@ std::string ambiguity(const ListedRecord& record, const std::string& name, const
     if (records > 1) return fmt::format("{} records have {}", records, label);
     if (line != nullptr && line->count > 1)
         return fmt::format("{} lines have {}, of which line {} is the first", line->count, label, line->number);
+    if (line == nullptr && similar_line > 0)
+        return fmt::format("line {} may have another spelling of {}", similar_line, label);
     return {};
 }
 
@@ -67,8 +89,9 @@ ListedRecord::ListedRecord(const json::object& record, const std::string& label_
     if (kind == Kind::blocked) details = record;
 }
 
-ExportMatch match_export(const ServiceExport& lines, const ListedRecords& records, const std::string& label_name) {
+ExportMatch match_export(const ServiceExport& listed, const ListedRecords& records, const std::string& label_name) {
     using Kind = ListedRecord::Kind;
+    const auto& lines = listed.lines;
     std::vector<const ListedRecord*> by_time;
     std::unordered_map<std::string, std::size_t> uses;
     std::string_view newest_blocked;
@@ -79,6 +102,10 @@ ExportMatch match_export(const ServiceExport& lines, const ListedRecords& record
             newest_blocked = std::max<std::string_view>(newest_blocked, record.created_at);
     }
     std::ranges::sort(by_time, {}, &ListedRecord::created_at);
+    std::unordered_map<std::string, std::size_t> similar_lines;
+    for (const auto& [text, line] : lines) {
+        if (!uses.contains(text)) similar_lines.emplace(loose_form(text), line.number);
+    }
 
     ExportMatch match;
     std::unordered_set<const ExportLine*> used;
@@ -95,7 +122,8 @@ ExportMatch match_export(const ServiceExport& lines, const ListedRecords& record
         if (record->kind != Kind::blocked) continue;
         used.insert(line);
         const auto& details = record->details;
-        if (const auto detail = ambiguity(*record, label_name, line, uses.at(text)); !detail.empty()) {
+        const LabelUses label_uses{line, similar_lines[loose_form(text)], uses.at(text)};
+        if (const auto detail = ambiguity(*record, label_name, listed.written_at, label_uses); !detail.empty()) {
             match.ambiguous.push_back(
                 json::object{{"id", details.at("id")}, {"key_hash", details.at("key_hash")}, {"detail", detail}});
         } else if (line == nullptr) {

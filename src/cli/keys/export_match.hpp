@@ -49,6 +49,6 @@ struct ExportMatch {
     std::vector<std::string> running;  ///< The creation times of the records that can still become blocked.
 };
 
-ExportMatch match_export(const ServiceExport& lines, const ListedRecords& records, const std::string& label_name);
+ExportMatch match_export(const ServiceExport& listed, const ListedRecords& records, const std::string& label_name);
 
 }  // namespace oncegate::cli

@@ -51,7 +51,7 @@ std::int64_t period_start(const KeysOptions& options) {
 /// `unreadable` to the number of records that may belong to the route, but were not listed.
 ExportMatch compare_with_export(const AdminClient& admin, const KeysOptions& options, std::int64_t start_ms,
                                 std::size_t& unreadable) {
-    const auto lines = read_service_export(options.export_file);
+    const auto listed = read_service_export(options.export_file);
     auto filter = options.filter;
     filter.since = base::format_time(start_ms);
     ListedRecords records;
@@ -63,7 +63,7 @@ ExportMatch compare_with_export(const AdminClient& admin, const KeysOptions& opt
         page.clear();
     };
     unreadable = fetch_records(admin, filter, std::numeric_limits<std::size_t>::max(), {}, add_page).unreadable;
-    auto match = match_export(lines, records, options.label_name);
+    auto match = match_export(listed, records, options.label_name);
     if (match.missing.empty()) return match;
     constexpr std::size_t max_named = 10;
     const auto named = std::span(match.missing).first(std::min(match.missing.size(), max_named));

@@ -8,12 +8,16 @@
 #include <boost/json/parse.hpp>
 #include <boost/json/parser.hpp>
 #include <boost/json/serialize.hpp>
+#include <chrono>
+#include <filesystem>
 #include <map>
 #include <utility>
 
 #include "admin/records/supplied_response.hpp"
 #include "base/text/ascii.hpp"
+#include "base/text/encoding.hpp"
 #include "base/text/file.hpp"
+#include "base/text/time.hpp"
 #include "cli/keys/api.hpp"
 #include "core/key/syntax.hpp"
 
@@ -102,10 +106,18 @@ void validate_resolution(const std::string& members) {
         throw BadInput(string_at(json::parse(valid.error().body).as_object(), "detail"));
 }
 
-void add_export_line(ServiceExport& lines, std::string_view text, std::size_t number) {
+/// Returns the likely reason why a line is not JSON. An editor shows none of the first three.
+std::string_view syntax_advice(std::string_view text) {
+    if (!base::is_utf8(text) || text.find('\0') != text.npos) return "save the file as UTF-8";
+    if (text.starts_with("\xEF\xBB\xBF")) return "remove the byte order mark of the file that was appended here";
+    if (base::contains(text, "}\r{")) return "end the lines with LF or CRLF instead of CR";
+    return "write one object on each line, without a header or footer";
+}
+
+void add_export_line(ExportLines& lines, std::string_view text, std::size_t number) {
     boost::system::error_code error;
     auto value = json::parse(text, error, {}, export_syntax());
-    if (error) throw BadInput(fmt::format("invalid JSON ({}); write one object on each line", error.message()));
+    if (error) throw BadInput(fmt::format("invalid JSON ({}); {}", error.message(), syntax_advice(text)));
     if (!value.is_object()) throw BadInput("the line is not a JSON object");
     auto& line = value.get_object();
     const auto written = written_members(text);
@@ -127,19 +139,21 @@ std::string match_text(std::string_view value) {
 ServiceExport read_service_export(const std::string& path) {
     const auto contents = base::read_text_file(path);
     if (!contents) throw BadInput(fmt::format("cannot read file '{}': {}", path, contents.error().message));
-    ServiceExport lines;
+    const auto written = std::chrono::file_clock::to_sys(std::filesystem::last_write_time(path));
+    const auto written_ms = written.time_since_epoch() / std::chrono::milliseconds(1);
+    ServiceExport listed{{}, base::format_time(written_ms)};
     std::string_view rest = *contents;
     for (std::size_t number = 1; !rest.empty(); ++number) {
         const auto text = base::take_until(rest, '\n');
         if (text.find_first_not_of(" \t\r") == std::string_view::npos) continue;
         try {
-            add_export_line(lines, text, number);
+            add_export_line(listed.lines, text, number);
         } catch (const BadInput& error) {
             throw BadInput(
                 fmt::format("nothing was changed, because line {} of '{}' is invalid: {}", number, path, error.what()));
         }
     }
-    return lines;
+    return listed;
 }
 
 }  // namespace oncegate::cli

@@ -15,7 +15,12 @@ struct ExportLine {
 };
 
 /// The lines of an export, by the match_text() of their `match`.
-using ServiceExport = std::unordered_map<std::string, ExportLine>;
+using ExportLines = std::unordered_map<std::string, ExportLine>;
+
+struct ServiceExport {
+    ExportLines lines;
+    std::string written_at;  ///< The file's modification time, in the format of a record's times.
+};
 
 /// Returns the form in which a label and a `match` are compared. Only a UUID changes, to lower case.
 std::string match_text(std::string_view value);

@@ -40,9 +40,19 @@ bool has_form(std::string_view text, std::string_view form) {
 
 /// Returns whether newer values of this format sort later byte by byte: a ULID, or text that starts with YYYY-MM-DD.
 bool sorts_bytewise(std::string_view text) {
-    if (has_form(text.substr(0, 10), "0000-00-00")) return true;
+    // An hour without its leading zero would sort after 10:00.
+    if (has_form(text.substr(0, 10), "0000-00-00")) return !has_form(text.substr(10, 3), " 0:");
     return text.size() == 26 && text.starts_with('0') &&
            text.find_first_not_of("0123456789ABCDEFGHJKMNPQRSTVWXYZ") == std::string_view::npos;
+}
+
+/// Returns the sort key of a timestamp whose offset is written as +0200 or +02. As text, such timestamps would be in
+/// the wrong order when daylight saving time ends.
+std::optional<std::string> short_offset_sort_key(std::string_view text) {
+    const auto offset = text.substr(text.find_last_of("+-") + 1);
+    if (offset.size() != 2 && offset.size() != 4) return std::nullopt;
+    text.remove_suffix(offset.size() - 2);
+    return timestamp_sort_key(fmt::format("{}:{:0>2}", text, offset.substr(2)));
 }
 
 /// Converts a string to a sequence value. All strings of an unknown format get the same value, because a wrong order
@@ -52,6 +62,7 @@ SortValue text_sequence(std::string_view text) {
         text.remove_prefix(std::min(text.find_first_not_of('0'), text.size() - 1));
         return {SortValue::Kind::digits, number_sort_key(text)};
     }
+    if (auto time = short_offset_sort_key(text)) return {SortValue::Kind::time, std::move(*time)};
     if (sorts_bytewise(text)) return {SortValue::Kind::text, std::string(text)};
     return {SortValue::Kind::unordered, "0"};
 }

@@ -104,6 +104,17 @@ TEST_CASE("strings of digits, ULIDs and ISO 8601 dates sort from oldest to newes
     check_ascending({R"("2026-12-09")", R"("2026-12-09 23:00:00")", R"("2026-12-10 01:00:00")"});
 }
 
+TEST_CASE("timestamps with an offset without a colon keep their order when daylight saving time ends") {
+    check_ascending({R"("2027-10-31T02:30:00+0200")", R"("2027-10-31 02:40:00.5+02")", R"("2027-10-31T02:10:00+0100")",
+                     R"("2027-10-31 02:20:00+01")", R"("2027-10-30T21:00:00-0430")", R"("2027-10-31T01:31:00Z")"});
+    CHECK(sequence_key("1", R"("2027-10-31 02:20:00+01")").entity ==
+          sequence_key("1", R"("2027-10-31 02:20:00+05:30")").entity);
+}
+
+TEST_CASE("a time without the leading zero of its hour is not compared with one that has two digits") {
+    CHECK(sequence_key("1", R"("2027-01-01 9:00:00")").entity != sequence_key("1", R"("2027-01-01 10:00:00")").entity);
+}
+
 TEST_CASE("no message counts as older if its sequence value is a string of an unknown format") {
     CHECK(sequence(R"("v9")") == sequence(R"("v10")"));
     CHECK(sequence(R"("Wed, 23 Dec 2026 10:00:00 GMT")") == sequence(R"("Thu, 24 Dec 2026 10:00:00 GMT")"));

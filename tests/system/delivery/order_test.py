@@ -68,6 +68,14 @@ class Timeouts(OrderCase):
         self.start()
         self.assertEqual(self.versions_after(response_bytes(504)), [2])
 
+    def test_a_discarded_event_is_not_reported_as_executed(self):
+        self.start()
+        self.versions_after(response_bytes(504))
+        record, = json.loads(self.oncegate.keys("list", "--state", "not_replayable", "--json").stdout)["records"]
+        self.assertEqual(record["release_effects"], ["may_have_executed"])
+        for command in ("redeliver",), ("release",), ("resolve", "--status", "204"):
+            self.assertIn("was discarded", self.oncegate.keys(*command, record["id"], "--reason", "test").stderr)
+
     @pytest.mark.ci
     def test_newer_event_waits_for_an_attempt_that_outlasts_the_response_timeout_with_hold(self):
         self.start({"unknown_outcome": "hold"}, upstreams={"app": {"timeouts": {"response": "100ms"}}})

@@ -31,6 +31,13 @@ class LoggedLabels(RecordsCase):
         expected = r' label.order="private \"1042\"" label.shop="private-shop" '
         wait_until(lambda: proxy.stdout_text().count(expected) == 4, "the access log has the labels")
 
+    def test_a_search_finds_a_label_that_is_not_ascii(self):
+        order = "Müller-注文1"
+        for log_format, expected in ("json", f'"order":"{order}"'), ("text", f'label.order="{order}"'):
+            _, proxy = self.setup_pair(policy=POLICY, log={"keys": "plain", "format": log_format})
+            proxy.post("k", f'{{"order":"{order}"}}'.encode())
+            self.assertIn(expected, wait_until(proxy.stdout_text, "the access log has a line"))
+
     def test_the_default_logs_have_no_labels(self):
         proxy = self.settle_payment()
         self.assertFalse(any("labels" in line for line in [*proxy.access_log(4), *audit_events(proxy, 1)]))

@@ -2,8 +2,10 @@
 
 import codecs
 import json
+import os
 import pathlib
 import shlex
+import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 
@@ -37,6 +39,11 @@ class ExportCase(RecordsCase):
 
     def export(self, *lines):
         self.file.write_text("".join(text + "\n" for text in lines), encoding="utf-8")
+        self.set_file_time()
+
+    def set_file_time(self):
+        """The kernel's clock for files is some milliseconds late, so the file could seem older than a record."""
+        os.utime(self.file, ns=(time.time_ns(),) * 2)
 
     def arguments(self, since="1h"):
         return "resolve", "--from", self.file, "--by", "order", "--route", "pay", "--since", since, "--reason", "ledger"
@@ -90,9 +97,10 @@ class Resolution(ExportCase):
             self.block(key, order)
         lines = [line(identifier, headers=[["Location", "/pay/1"]]), "",
                  f' {{ "json" : {body} , "status":202,"match" : {large} }} ', " \t",
-                 line(7, headers={"content-type": "application/problem+json"}, status=402), line("ab"),
+                 line(7, headers={"content-type": "application/problem+json"}, status=402), line("Ac"),
                  json.dumps({"match": "é", "status": 200, "body": "AP8=", "trailers": {"X-Sum": "1"}})]
         self.file.write_bytes(codecs.BOM_UTF8 + "\r\n".join(lines).encode())
+        self.set_file_time()
         result = self.resolve("--json")
         summary = json.loads(result.stdout)
         self.assertEqual((result.returncode, summary["changed"], summary["unlisted"]), (0, 4, 1), result)
@@ -137,6 +145,31 @@ class Resolution(ExportCase):
         self.assertNotIn("keys release", result.stdout + result.stderr)
         self.assertEqual(len(self.blocked()), len(orders) + 1)
 
+    def test_no_release_is_offered_for_a_request_that_is_newer_than_the_export(self):
+        self.block("a")
+        self.export(line("a"))
+        confirmation = json.loads(self.preview("--json").stdout)["confirm"]
+        self.block("later")
+        result = self.gate.keys(*self.arguments(), "--confirm", confirmation)
+        self.assertEqual((result.returncode, self.blocked()), (1, ["later"]), result)
+        for output in (result.stdout, self.preview().stdout):
+            self.assertIn("newer than the file", output)
+            self.assertNotIn("keys release", output)
+
+    def test_another_spelling_of_a_label_neither_resolves_nor_releases_its_record(self):
+        identifier = uuid.uuid4()
+        spellings = {1042: 1042.0, "X9": "X9  ", "007": 7, "Ab": "ab", str(identifier): identifier.hex, "n\u00a0": "n"}
+        for number, order in enumerate(spellings):
+            self.block(f"k{number}", order)
+        self.pay("done", "c-1")
+        self.block("similar-to-a-listed-record", "C1")
+        self.export(*map(line, spellings.values()), line("c-1"))
+        result = self.resolve()
+        self.assertEqual((result.returncode, result.stdout.count("another spelling")), (1, len(spellings)), result)
+        self.assertIn("Blocked records without a line: 1.", result.stdout)
+        self.assertNotIn("keys release", result.stdout + result.stderr)
+        self.assertEqual(len(self.blocked()), len(spellings) + 1)
+
     def test_no_release_is_offered_while_it_could_select_a_request_that_is_in_flight(self):
         self.block("a")
         finish = Gate()
@@ -170,13 +203,17 @@ class Refusals(ExportCase):
             (line("b", json=None), '"json" is null'), (line("b", body_text=""), "only one of"),
             (line("b", headers={"A": "\n"}), "valid HTTP headers"), (line("b", headers=1), "valid HTTP headers"),
             ('{"match": "b", "match": "c", "status": 201}', '"match" is repeated'),
-            (line("b", json="x" * (8 << 20)), "8 MiB"),
+            (line("b", json="x" * (8 << 20)), "8 MiB"), ("\ufeff" + line("b"), "byte order mark"),
+            (line("b") + "\r" + line("c"), "instead of CR"),
         ):
             with self.subTest(text[:80]):
                 self.export(line("a"), "", text)
                 self.assert_refused(self.gate.keys(*self.arguments(), "--confirm", confirmation), f"line 3 .*{cause}")
         self.file.write_text(line("a"), encoding="utf-16")
         self.assert_refused(self.preview(), "UTF-16")
+        for encoding in ("utf-16-le", "cp1252"):
+            self.file.write_text('{"match": "Müller", "status": 204}', encoding=encoding)
+            self.assert_refused(self.preview(), "save the file as UTF-8")
         self.assertEqual(self.blocked(), ["a"])
 
     def test_options_are_required_or_refused(self):
