@@ -1,4 +1,5 @@
 #pragma once
+// A small cache for a pure function of a short text.
 
 #include <array>
 #include <cstddef>

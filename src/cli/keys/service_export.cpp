@@ -2,14 +2,13 @@
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
+#include <sys/stat.h>
 
 #include <algorithm>
 #include <array>
 #include <boost/json/parse.hpp>
 #include <boost/json/parser.hpp>
 #include <boost/json/serialize.hpp>
-#include <chrono>
-#include <filesystem>
 #include <map>
 #include <utility>
 
@@ -139,9 +138,9 @@ std::string match_text(std::string_view value) {
 ServiceExport read_service_export(const std::string& path) {
     const auto contents = base::read_text_file(path);
     if (!contents) throw BadInput(fmt::format("cannot read file '{}': {}", path, contents.error().message));
-    const auto written = std::chrono::file_clock::to_sys(std::filesystem::last_write_time(path));
-    const auto written_ms = written.time_since_epoch() / std::chrono::milliseconds(1);
-    ServiceExport listed{{}, base::format_time(written_ms)};
+    struct stat file {};  // After a failure, every record is newer than the file.
+    ::stat(path.c_str(), &file);
+    ServiceExport listed{{}, base::format_time(file.st_mtim.tv_sec * 1000 + file.st_mtim.tv_nsec / 1'000'000)};
     std::string_view rest = *contents;
     for (std::size_t number = 1; !rest.empty(); ++number) {
         const auto text = base::take_until(rest, '\n');

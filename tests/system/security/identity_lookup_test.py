@@ -255,6 +255,7 @@ class Request(LookupCase):
         servers, config = [self.app, self.upstream(self.serve)], self.settings()
         config["upstreams"]["app"] = {"servers": [f"http://127.0.0.1:{server.port}" for server in servers],
                                       "ejection": {"failures": 1}}
+        config["server"]["threads"] = 1  # Each thread takes its own turns.
         proxy, self.outages = self.proxy(config), 8
         self.answers = {f"alice-{number}": disconnect for number in range(self.outages)}
         for token in self.answers:
