@@ -33,6 +33,7 @@ RECORDS = """SELECT trace_id, hex(id) AS id, route, state, attempt, fingerprint,
 IDENTIFYING_COLUMNS = ("id", "fingerprint", "binding", "operation_id")
 # A release can append these entries to a stored value, because earlier releases skip them.
 APPENDED_ENTRIES = {"binding": b"\0\0", "summary": b"_key\0"}
+SPARE_FLAGS = 0x04  # The flags of a supplement that the previous release ignores.
 ROUTES = "SELECT id, settings FROM routes ORDER BY id"
 VARYING_LOG_FIELDS = ("time", "duration_ms", "upstream_ms", "store_ms", "bytes_in", "bytes_out")
 DATE = re.compile(rb"\w{3}, \d\d \w{3} \d{4} \d\d:\d\d:\d\d GMT|\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ")
@@ -66,12 +67,22 @@ def trace_id_of(request):
     return field(request, b"traceparent").split(b"-")[1].decode()
 
 
+def without_spare_flags(binding):
+    """Clears SPARE_FLAGS in the entry that starts the supplement. See core/credentials/binding."""
+    at = 1 + (8 if binding[0] & 0x10 else 0) + (16 if binding[0] & 0x20 else 0) if binding else 0
+    while at < len(binding) and binding[at:at + 2] != b"\0\0":
+        at += 2 + binding[at + 1] + 16
+    if at >= len(binding):
+        return binding
+    return binding[:at + 2] + bytes([binding[at + 2] & ~SPARE_FLAGS]) + binding[at + 3:]
+
+
 def split_binding(record):
     """Moves the binding of a record from the end of its fingerprint to a column of its own. See store/record_codec."""
     stored = record["fingerprint"]
     parts_at = 5 + int.from_bytes(stored[1:5], "big") + 32
     binding_at = parts_at + 4 + 8 * int.from_bytes(stored[parts_at:parts_at + 4], "big")
-    return {**record, "fingerprint": stored[:binding_at], "binding": stored[binding_at + 4:]}
+    return {**record, "fingerprint": stored[:binding_at], "binding": without_spare_flags(stored[binding_at + 4:])}
 
 
 def without_appended(old, new):

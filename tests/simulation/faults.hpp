@@ -110,7 +110,7 @@ inline constexpr auto faults = std::to_array<Fault>({
     {"retried-block-expires", Kind::examples, "received 500 instead of outcome-unknown"},
     {"finished-record-expires", Kind::examples, "received 201 instead of credentials-mismatch"},
     {"reusable-key-stays-blocked", Kind::examples, "received credentials-mismatch instead of 201"},
-    {"redirect-expires-first", Kind::examples, "instead of outcome-unknown"},
+    {"redirect-expires-first", Kind::examples, "received 201 instead of credentials-mismatch"},
     {"any-redirect-is-public", Kind::examples, "received 307 replayed instead of credentials-mismatch"},
     {"corrected-path-is-private", Kind::examples, "received credentials-mismatch instead of 308 replayed"},
     {"cached-user-grants-replay", Kind::tokens, "has not accepted its new token", looks_up_users},
