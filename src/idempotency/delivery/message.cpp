@@ -12,15 +12,18 @@ namespace oncegate::idempotency {
 
 namespace {
 
-/// The last field of a stored request lists the headers that its route has set. Their values are stored too, because
-/// version 1.4.0 delivers a request as it was stored. That version also stores a client's field with this name, but
-/// before all the fields that the proxy adds, so a client cannot use it to remove those.
+/// The last field of a stored request lists the headers that its route has set. The values are omitted, because
+/// they can be secrets and a delivery sends the current ones. A request that version 1.5.0 or earlier has stored has
+/// the values. One of 1.4.0 can have a client's field with this name, but never as its last field.
 constexpr std::string_view route_headers_field = "Oncegate-Route-Headers";
 
 void list_route_headers(const config::Route& route, http::Fields& fields) {
     fields.remove(route_headers_field);
     std::string names;
-    for (const auto& [name, value] : route.request_headers.set) names.append(names.empty() ? "" : ",").append(name);
+    for (const auto& [name, value] : route.request_headers.set) {
+        fields.remove(name);
+        names.append(names.empty() ? "" : ",").append(name);
+    }
     if (!names.empty()) fields.add(route_headers_field, names);
 }
 

@@ -106,6 +106,18 @@ class EncryptedStore(EncryptionCase):
         [listed] = proxy.admin_request("GET", "/v1/records").json()["records"]
         self.assertEqual((listed["request"], listed["labels"]), (None, {}))
 
+    def test_unencrypted_store_contains_no_secret_that_the_route_sets(self):
+        running = Gate()
+        upstream = self.upstream(running, response_bytes(201))
+        config = self.config(upstream, {"delivery": "async"})
+        config["routes"][0]["headers"] = {"request": {"set": {"X-Api-Key": SECRET.decode()}}}
+        self.assertEqual(self.proxy(config).post('"k"', BODY).status, 202)
+        self.assertEqual(upstream.wait_for(1).get("X-Api-Key"), SECRET.decode())
+        stored = self.dump_store()
+        running.set()
+        self.assertTrue(BODY in stored or BODY.hex().encode() in stored, "the request is not in the store")
+        self.assertFalse(SECRET in stored, "the secret is in the store")
+
     def test_enabling_and_disabling_encryption(self):
         """Plaintext records remain readable after encryption is enabled. Encrypted records are unreadable while it is
         disabled."""
