@@ -22,7 +22,7 @@ constexpr std::size_t max_listed_erasures = 100;
 struct ErasureTotals {
     std::size_t records = 0;  ///< The records that were erased, or that a dry run has selected.
     std::size_t in_flight = 0;
-    std::string until;  ///< Empty before the first response, and if the instance runs version 1.4.0 or earlier.
+    std::string until;  ///< Empty before the first response.
     json::array listed;
 
     void add(const json::object& response, bool is_dry_run) {
@@ -38,7 +38,7 @@ struct ErasureTotals {
     std::string records_text() const { return plural(records, "record"); }
 
     /// Returns the words that keep another run from erasing newer records.
-    std::string with_until() const { return until.empty() ? "" : " with --until " + until; }
+    std::string with_until() const { return " with --until " + until; }
 };
 
 void print_erasure_preview(const ErasureTotals& totals) {
@@ -61,8 +61,9 @@ void print_erasure_preview(const ErasureTotals& totals) {
 
 void print_erasure(const KeysOptions& options, const ErasureTotals& totals) {
     if (options.json) {
-        json::object result{{options.dry_run ? "selected" : "erased", totals.records}, {"in_flight", totals.in_flight}};
-        if (!totals.until.empty()) result["until"] = totals.until;
+        json::object result{{options.dry_run ? "selected" : "erased", totals.records},
+                            {"in_flight", totals.in_flight},
+                            {"until", totals.until}};
         if (options.dry_run) result["records"] = totals.listed;
         std::cout << json::serialize(result) << '\n';
     } else if (options.dry_run) {
