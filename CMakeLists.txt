@@ -1,4 +1,4 @@
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 
 # CMake's default of -O3 takes longer to compile. The benchmarks are run with -O2.
 set(CMAKE_CXX_FLAGS_RELEASE "-O2 -DNDEBUG" CACHE STRING "Compiler flags for release builds")
@@ -6,6 +6,10 @@ set(CMAKE_BUILD_TYPE Release CACHE STRING "Release, Debug, RelWithDebInfo or Non
 project(oncegate VERSION 1.5.0 LANGUAGES CXX)
 if(NOT CMAKE_SYSTEM_NAME STREQUAL "Linux")
   message(FATAL_ERROR "Oncegate requires Linux. On ${CMAKE_SYSTEM_NAME}, run it in a container, as README.md shows.")
+endif()
+if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND CMAKE_CXX_COMPILER_VERSION VERSION_LESS 16)
+  message(FATAL_ERROR "Oncegate requires GCC 16 or later, but ${CMAKE_CXX_COMPILER} is ${CMAKE_CXX_COMPILER_VERSION}. "
+      "Name another compiler in CXX, and run CMake again with --fresh.")
 endif()
 
 option(CMAKE_UNITY_BUILD "Compile each folder as one translation unit" ON)
@@ -16,7 +20,7 @@ option(ONCEGATE_WERROR "Treat warnings as errors; on by default if the environme
 set(ONCEGATE_SANITIZE "" CACHE STRING "Sanitizers: 'address,undefined' or 'thread'")
 set(ONCEGATE_PGO "" CACHE STRING "The phase of deploy/package/optimize.sh: 'generate' or 'use'")
 
-set(CMAKE_CXX_STANDARD 20)
+set(CMAKE_CXX_STANDARD 23)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
 set(CMAKE_CXX_EXTENSIONS OFF)
 set(CMAKE_CXX_SCAN_FOR_MODULES OFF)
@@ -57,12 +61,10 @@ add_library(oncegate_options INTERFACE)
 target_compile_options(oncegate_options INTERFACE
     -Wall -Wextra -Wpedantic -Wconversion -Wswitch-enum -Wnon-virtual-dtor -Woverloaded-virtual
     $<$<BOOL:${ONCEGATE_WERROR}>:-Werror>
-    # GCC 12 false positives on Asio's awaitables and on headers inlined at -O2.
+    # GCC reports false positives on Asio's awaitables and on headers inlined at -O2.
     $<$<CXX_COMPILER_ID:GNU>:-Wno-mismatched-new-delete;-Wno-null-dereference;-Wno-maybe-uninitialized>
     # Unlike GCC, Clang includes sign conversions in -Wconversion for C++.
     $<$<CXX_COMPILER_ID:Clang>:-Wno-sign-conversion>
-    # std::stable_sort in libstdc++ 12 calls a function that the same library deprecates.
-    $<$<CXX_COMPILER_ID:Clang>:-Wno-deprecated-declarations>
     # The libraries add -pthread, and a precompiled header is only usable if it was built with the same flag.
     -pthread
     # Avoids one jump in each call to a shared library.
@@ -80,7 +82,9 @@ target_compile_definitions(oncegate_options INTERFACE
     # Asio's cache of coroutine frames rarely has one of the right size, and it hides use after free from ASan.
     BOOST_ASIO_DISABLE_AWAITABLE_FRAME_RECYCLING
     # Handlers come from operator new instead of aligned_alloc, which is much slower in glibc.
-    BOOST_ASIO_DISABLE_STD_ALIGNED_ALLOC BOOST_ASIO_DISABLE_BOOST_ALIGN)
+    BOOST_ASIO_DISABLE_STD_ALIGNED_ALLOC BOOST_ASIO_DISABLE_BOOST_ALIGN
+    # Clang 22 rejects a format string in the headers of fmt 10.1. The build with GCC still checks each format string.
+    $<$<CXX_COMPILER_ID:Clang>:FMT_CONSTEVAL=>)
 if(ONCEGATE_SANITIZE)
   target_compile_options(oncegate_options INTERFACE -fsanitize=${ONCEGATE_SANITIZE}
       -fno-sanitize-recover=all -fno-omit-frame-pointer)
@@ -105,6 +109,8 @@ elseif(ONCEGATE_PGO STREQUAL "use")
   target_compile_options(oncegate_options INTERFACE ${profile_options})
   target_link_options(oncegate_options INTERFACE ${profile_options})
 endif()
+
+include(src/runtime.cmake)
 
 if(ONCEGATE_FUZZ)
   enable_testing()

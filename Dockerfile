@@ -3,20 +3,25 @@
 #
 # Pass --build-arg OPTIMIZE=yes for profile-guided optimization, which compiles the program twice.
 #
-# The default build compiles the program once and is reproducible: given the same sources, base image and packages, the
+# The default build compiles the program once and is reproducible: given the same sources, images and packages, the
 # files and their timestamps (SOURCE_DATE_EPOCH) are the same.
 # To fix the timestamps of directories and of the image as well, use rewrite-timestamp=true (BuildKit) or --timestamp
 # (buildah). To pin the base image, pass --build-arg BASE=debian@sha256:...
 # To reuse compiler output across builds, mount a directory at /ccache (buildah build --volume DIR:/ccache).
 ARG BASE=debian:trixie-slim
+ARG MICROMAMBA=docker.io/mambaorg/micromamba:2
 ARG SOURCE_DATE_EPOCH=1767225600
 
+FROM ${MICROMAMBA} AS micromamba
+
 FROM ${BASE} AS build
+# Debian 13 has neither GCC 16 nor CMake 4.4, so debian.sh downloads them from conda-forge with this program.
+COPY --from=micromamba /usr/bin/micromamba /usr/local/bin/
 # LANG is fixed because it is part of the ccache key.
 ENV LANG=C.UTF-8 CCACHE_DIR=/ccache CCACHE_BASEDIR=/src CCACHE_NOHASHDIR=1 CCACHE_MAXSIZE=0
 WORKDIR /src
 COPY deploy/debian.sh deploy/debian.sh
-RUN bash -euc 'source deploy/debian.sh; install_build_packages ccache'
+RUN bash -euc 'source deploy/debian.sh; install_build_packages ca-certificates ccache'
 ARG OPTIMIZE=no
 RUN bash -euc 'source deploy/debian.sh; if [ "$OPTIMIZE" != no ]; then install_training_packages; fi'
 COPY CMakeLists.txt CMakePresets.json ./
@@ -29,9 +34,10 @@ RUN bash -euc 'source deploy/debian.sh; \
                if [ "$OPTIMIZE" != no ]; then preset=optimized; deploy/package/optimize.sh; \
                else preset=release; cmake --preset release; cmake --build build/release --target oncegate -j "$(build_jobs)"; \
                fi; \
-               strip -o oncegate "build/$preset/src/oncegate"; runtime_packages oncegate >packages'
+               cmake --install "build/$preset" --component program --strip --prefix /program; \
+               runtime_packages /program/bin/oncegate >packages'
 ARG SOURCE_DATE_EPOCH
-RUN touch --date="@$SOURCE_DATE_EPOCH" oncegate
+RUN find /program -exec touch --date="@$SOURCE_DATE_EPOCH" {} +
 
 FROM ${BASE}
 ARG SOURCE_DATE_EPOCH
@@ -43,7 +49,7 @@ RUN bash -euc 'source /tmp/debian.sh; install_missing ca-certificates $(cat /tmp
                rm -rf /tmp/debian.sh /tmp/packages /var/lib/apt/lists/* /var/log/* /var/cache/ldconfig/* /var/cache/debconf/*-old /var/lib/dpkg/*-old; \
                find /etc /usr /var -xdev -newermt "@$SOURCE_DATE_EPOCH" ! -path /etc/hosts ! -path /etc/resolv.conf ! -path /etc/hostname \
                    -exec touch --no-dereference --date="@$SOURCE_DATE_EPOCH" {} +'
-COPY --from=build /src/oncegate /usr/local/bin/oncegate
+COPY --from=build /program /usr/local
 COPY config/*.yaml /etc/oncegate/
 
 ARG VERSION=1.5.0

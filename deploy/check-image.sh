@@ -11,6 +11,7 @@ size_limit_mib=80
 export BUILDAH_ISOLATION=chroot
 image=oncegate:check
 base=localhost/oncegate-base:trixie
+micromamba=localhost/oncegate-micromamba
 
 usage() {
     cat <<'TEXT'
@@ -35,13 +36,22 @@ make_base() {
     rm -rf "$root"
 }
 
+# Creates a local substitute for the image of micromamba, from the program on PATH.
+make_micromamba() {
+    local program container
+    program=$(command -v micromamba) || fail "this script needs micromamba on PATH"
+    container=$(buildah from scratch)
+    buildah add -q "$container" "$(realpath "$program")" /usr/bin/micromamba >/dev/null
+    buildah commit -q --rm "$container" "$micromamba" >/dev/null
+}
+
 build() {
     say "Building the image"
     local cache=${ONCEGATE_CCACHE:-$(ccache --get-config cache_dir 2>/dev/null || true)} mounts=()
     if [ -n "$cache" ]; then mkdir -p "$cache" && mounts=(--volume "$cache:/ccache"); fi
     # The OCI image format does not support HEALTHCHECK.
     buildah build --pull-never --layers --format docker "${mounts[@]}" --build-arg BASE="$base" \
-        --build-arg OPTIMIZE=yes -t "$image" .
+        --build-arg MICROMAMBA="$micromamba" --build-arg OPTIMIZE=yes -t "$image" .
 }
 
 # Prints the size of a root file system in MiB. Excludes apt data and logs, which the official base image omits.
@@ -123,6 +133,7 @@ if [ $# -gt 0 ]; then usage; [ "$1" = --help ] || [ "$1" = -h ]; exit; fi
 
 install_missing binutils buildah crun debootstrap curl iproute2 util-linux
 make_base
+make_micromamba
 build
 container=$(buildah from --pull-never "$image")
 trap 'buildah rm "$container" >/dev/null' EXIT

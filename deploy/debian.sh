@@ -8,6 +8,12 @@ fail() { printf '\nerror: %s\n' "$*" >&2; exit 1; }
 # CMake also searches the parent of each `bin` folder in PATH, and would otherwise prefer the libraries of a conda
 # environment, which the system's compiler cannot link. The user's own prefixes still come first.
 export CMAKE_PREFIX_PATH=${CMAKE_PREFIX_PATH:+$CMAKE_PREFIX_PATH:}/usr
+# CMake searches that path for the compiler too, and would prefer the system's to a newer one on PATH.
+export CXX=${CXX:-g++}
+
+# install_current puts the programs here that the system has only in an older version.
+toolchain=$(realpath -m "$(dirname "${BASH_SOURCE[0]}")/../build/toolchain")
+PATH=$toolchain/bin:$PATH
 
 # The functions in this file install nothing if ONCEGATE_NO_INSTALL is set, as it is by the option --no-install.
 may_install() { [ -z "${ONCEGATE_NO_INSTALL-}" ]; }
@@ -156,14 +162,67 @@ library_packages=(libssl-dev libpq-dev libsqlite3-dev libre2-dev libjemalloc-dev
     libfmt-dev libcli11-dev prometheus-cpp-dev libcivetweb-dev libcurl4-openssl-dev zlib1g-dev libnghttp2-dev
     libjs-chart.js)
 
-build_tool_packages=(build-essential cmake ninja-build pkgconf)
+build_tool_packages=(build-essential ninja-build pkgconf)
+
+# Succeeds if the program $1 is on PATH, in the version $2 or a later one.
+has_version() {
+    [[ $("$1" --version 2>/dev/null) =~ [0-9]+\.[0-9]+\.[0-9]+ ]] &&
+        printf '%s\n' "$2" "${BASH_REMATCH[0]}" | sort --check=quiet --version-sort
+}
+
+# Installs conda-forge's package $2, such as cmake=4.4, in the new folder $1. Further arguments go to micromamba.
+install_from_conda_forge() {
+    say "Installing $2 from conda-forge"
+    rm -rf "$1"
+    micromamba create -y -q -p "$1" --override-channels -c conda-forge "${@:2}" </dev/null ||
+        fail "micromamba could not install $2."
+}
+
+# Makes sure that the program $1 has at least the version $2. If it does not, installs conda-forge's package $3 and puts
+# the programs that follow on PATH. The package's other programs must not take precedence over the system's.
+install_current() {
+    local program prefix=$toolchain/$3
+    if has_version "$1" "$2"; then return 0; fi
+    if ! may_install || ! command -v micromamba >/dev/null; then
+        fail "Oncegate needs $1 $2 or later. Put it on PATH, or let this script download it from conda-forge," \
+            "which requires micromamba on PATH and no option --no-install."
+    fi
+    install_from_conda_forge "$prefix" "$3=$2"
+    mkdir -p "$toolchain/bin"
+    for program in "${@:4}"; do
+        rm -f "$toolchain/bin/$program"
+        case $program in
+            # conda-forge's compiler would use its own C library, and not find the system's libraries.
+            gcc | g++ | c++) printf '#!/bin/sh\nexec %q --sysroot=/ "$@"\n' "$prefix/bin/$program" |
+                install /dev/stdin "$toolchain/bin/$program" ;;
+            *) ln -s "../$3/bin/$program" "$toolchain/bin/$program" ;;
+        esac
+    done
+    hash -r
+    has_version "$1" "$2" || fail "$1 is older than version $2. Unset CXX, or set it to a newer compiler."
+}
+
+install_node() { install_current node 26 nodejs node npm npx; }
+
+# Provides GCC and CMake, which Debian 12 and 13 have only in older versions.
+install_toolchain() {
+    local cache
+    install_current "$CXX" 16 gxx gcc g++ c++ gcov gcc-ar gcc-ranlib
+    install_current cmake 4.4 cmake cmake ctest cpack
+    # A build folder keeps the compiler and the CMake program that first configured it.
+    for cache in "${toolchain%/*}"/*/CMakeCache.txt; do
+        if grep -qsx 'CMAKE_CACHE_MAJOR_VERSION:INTERNAL=3' "$cache"; then
+            rm -rf "${cache%/*}"/{CMakeCache.txt,CMakeFiles,build.ninja}
+        fi
+    done
+}
 
 # Prints the installed version of Boost if it is supported.
 installed_boost() { dpkg-query --search /usr/include/boost/version.hpp 2>/dev/null | oldest_supported_boost || true; }
 
 # Installs the compiler, the libraries that the build needs, and any packages given as arguments.
 install_build_packages() {
-    may_install || return 0
+    if ! may_install; then install_toolchain; return; fi
     local boost
     # The development packages of different Boost versions conflict, so a suitable installed version is kept.
     boost=$(installed_boost)
@@ -173,6 +232,7 @@ install_build_packages() {
     fi
     [ -n "$boost" ] || fail "apt does not offer Boost 1.81 or later. Use Debian 12 or later, or build the Dockerfile."
     install_missing "${build_tool_packages[@]}" libboost{,-url,-json}"$boost"-dev "${library_packages[@]}" "$@"
+    install_toolchain
 }
 
 # Prints the packages that contain the shared libraries of the program $1, one per line, such as libpq5:amd64.
@@ -189,6 +249,13 @@ included_packages() {
     runtime_packages "$1"
     dpkg-query --search /usr/include/boost/version.hpp /usr/include/CLI/CLI.hpp \
         /usr/share/javascript/chart.js/chart.min.js | sed 's/: .*//'
+}
+
+# Prints the version of GCC whose C++ runtime accompanies the program $1 (see src/runtime.cmake), if there is one.
+bundled_runtime_version() {
+    local library
+    library=$(dirname "$1")/../lib/oncegate/libstdc++.so.6
+    if [ -e "$library" ]; then readelf -p .comment "$library" | sed -n 's/.*GCC: (.*) //p' | sort -V | tail -n 1; fi
 }
 
 # Prints the number of parallel compiler jobs: one per core, limited to one per 2 GB of available memory.

@@ -2,7 +2,7 @@
 channels: [conda-forge, nodefaults]
 dependencies:
   - gxx_linux-64=16
-  - cmake>=3.25
+  - cmake>=4.4
   - ninja
   - pkg-config
   - libboost-devel=1.91
@@ -18,4 +18,4 @@ dependencies:
   - re2
   - yaml-cpp
   - zlib
-  - nodejs  # npm downloads Chart.js.
+  - nodejs>=26  # npm downloads Chart.js.

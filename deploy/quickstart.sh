@@ -55,9 +55,10 @@ check_dependencies() {
             ${boost:+"libboost-url$boost-dev" "libboost-json$boost-dev"})
         [ -n "$boost" ] || missing+=("Boost (1.81 or later, with URL and JSON)")
     else
-        for program in cmake ninja curl; do type -P "$program" >/dev/null || missing+=("$program"); done
+        for program in ninja curl; do type -P "$program" >/dev/null || missing+=("$program"); done
     fi
     [ ${#missing[@]} -eq 0 ] || fail "missing dependencies: ${missing[*]}. Install them, or omit --no-install."
+    install_toolchain
 }
 
 build() {

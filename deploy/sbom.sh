@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Prints a CycloneDX software bill of materials for a built program. It lists the version and licenses of each Debian
-# package that provides a shared, header-only or embedded library. The output is reproducible.
+# package that provides a shared, header-only or embedded library, and of GCC's runtime. The output is reproducible.
 set -euo pipefail
 
 if [ $# -ne 1 ] || [ ! -x "$1" ]; then
@@ -55,4 +55,9 @@ for package in $(included_packages "$program" | LC_ALL=C sort -u); do
     component "$package"
     separator=$',\n'
 done
+gcc=$(bundled_runtime_version "$program")
+if [ -n "$gcc" ]; then
+    printf '%s    {"type": "library", "name": "libstdc++6", "version": "%s", "purl": "pkg:generic/gcc@%s",
+     "licenses": [{"expression": "GPL-3.0-or-later WITH GCC-exception-3.1"}]}' "$separator" "$gcc" "$gcc"
+fi
 printf '\n  ]\n}\n'

@@ -89,6 +89,9 @@ include(${CMAKE_CURRENT_SOURCE_DIR}/admin/console/embed.cmake)
 
 add_executable(oncegate cli/main.cpp)
 target_link_libraries(oncegate PRIVATE oncegate_cli)
+# The archive contains the program as it was built, so its library path must not name the build folder.
+set_target_properties(oncegate PROPERTIES BUILD_WITH_INSTALL_RPATH ON)
+install(TARGETS oncegate RUNTIME DESTINATION bin COMPONENT program)
 # A request makes about 80 allocations, and many are coroutine frames too large for glibc's per-thread caches. With
 # glibc, allocation takes about 10% of the CPU time. Sanitizers require their own allocator.
 if(ONCEGATE_JEMALLOC AND jemalloc_FOUND AND NOT ONCEGATE_SANITIZE)

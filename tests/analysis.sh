@@ -45,15 +45,12 @@ done
 
 install_build_packages catch2 python3 clang-tidy-22 libhttp-parser-dev
 
-# The version is fixed because each one reports different findings, and that of Debian 12 cannot parse all of C++20.
+# The version is fixed because each one reports different findings, and that of Debian 12 cannot parse all of C++23.
 cppcheck_version=2.20.1
 export cppcheck_prefix=$PWD/build/tools/cppcheck-$cppcheck_version
 if may_install && [ ! -e "$cppcheck_prefix/installed" ]; then
     command -v micromamba >/dev/null || fail "this script needs micromamba to download cppcheck from conda-forge."
-    say "Installing cppcheck $cppcheck_version into build/tools"
-    rm -rf "$cppcheck_prefix"
-    micromamba create -y -q -p "$cppcheck_prefix" --override-channels -c conda-forge "cppcheck=$cppcheck_version" \
-        </dev/null || fail "micromamba could not install cppcheck=$cppcheck_version."
+    install_from_conda_forge "$cppcheck_prefix" "cppcheck=$cppcheck_version"
     touch "$cppcheck_prefix/installed"
 fi
 
@@ -70,7 +67,7 @@ for_each() {
 # In a normal build, earlier includes and the precompiled header can hide a missing include.
 compile_header() {
     printf '#include "%s"\n#include "%s"\n' "${1#src/}" "${1#src/}" |
-        c++ -std=c++20 -fsyntax-only -Wall -Wextra -Isrc "-I$(pkg-config --variable=includedir libpq)" \
+        g++ -std=c++23 -fsyntax-only -Wall -Wextra -Isrc "-I$(pkg-config --variable=includedir libpq)" \
             -DBOOST_ASIO_SEPARATE_COMPILATION -DBOOST_ASIO_NO_DEPRECATED -x c++ -
 }
 if [ ${#headers[@]} -gt 0 ]; then
@@ -87,7 +84,7 @@ export -f is_test
 
 run_cppcheck() {
     if is_test "$1"; then return 0; fi
-    "$cppcheck_prefix/bin/cppcheck" --quiet --std=c++20 --language=c++ -I src -Dco_return=return \
+    "$cppcheck_prefix/bin/cppcheck" --quiet --std=c++23 --language=c++ -I src -Dco_return=return \
         --enable=warning,style,performance,portability --relative-paths="$PWD" --inline-suppr \
         --suppressions-list=tests/suppressions/cppcheck.txt --error-exitcode=1 \
         --template='{file}:{line}: {message} [{id}]' "$1"
@@ -97,9 +94,9 @@ say "Running cppcheck"
 for_each run_cppcheck <<<"$units" || failed+=(cppcheck)
 
 tidy() {
-    local options=()
+    local options=("--extra-arg=--gcc-install-dir=$(dirname "$(g++ -print-libgcc-file-name)")")
     # A unity file is outside tests, so clang-tidy would not find the rules for tests by itself.
-    if is_test "$1"; then options=(--config-file=tests/.clang-tidy "--extra-arg-before=-I$PWD/tests"); fi
+    if is_test "$1"; then options+=(--config-file=tests/.clang-tidy "--extra-arg-before=-I$PWD/tests"); fi
     # The "N warnings generated" line is removed because it counts suppressed warnings.
     clang-tidy-22 -p build/analysis --quiet "${options[@]}" "$1" 2> >(grep -v 'warnings\? generated' >&2)
 }

@@ -1,7 +1,7 @@
 """Prints the line coverage of each file in a folder. Usage: coverage.py BUILD FOLDER MIN_PERCENT
 
 A line is covered if any program executed it. The script calls gcov directly, because gcovr 5.2 cannot parse some of
-the output of GCC 12.
+GCC's output.
 """
 
 import collections

@@ -167,11 +167,12 @@ install_dependencies() {
     install_postgresql
     if [ "$tier" = default ]; then return 0; fi
 
-    install_missing clang-19 clang-tidy-22 lld-19 libclang-rt-19-dev nghttp2-client shellcheck python3-uvicorn \
+    install_missing clang-22 clang-tidy-22 lld-22 libclang-rt-22-dev nghttp2-client shellcheck python3-uvicorn \
         python3-flask libhttp-parser-dev python3-django-cors-headers python3-psycopg2
     install_wrk
-    install_programs nginx:nginx-light pgbouncer:pgbouncer prometheus:prometheus node:nodejs npm:npm \
-        haproxy:haproxy varnishd:varnish go:golang-go git:git
+    install_programs nginx:nginx-light pgbouncer:pgbouncer prometheus:prometheus haproxy:haproxy \
+        varnishd:varnish go:golang-go git:git
+    install_node
     if [ "$tier" = full ]; then
         install_deploy_tools
         install_database_server postgresql 18

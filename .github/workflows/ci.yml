@@ -34,6 +34,7 @@ jobs:
           persist-credentials: false
       # The workspace belongs to the runner's user, but the container runs as root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: ./.github/actions/micromamba
       - run: .ci/run
       - if: always()
         uses: actions/upload-artifact@v4

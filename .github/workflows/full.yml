@@ -25,6 +25,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: ./.github/actions/micromamba
       - run: tests/platforms/arm64.sh
 
   conda:
@@ -68,12 +69,7 @@ jobs:
           persist-credentials: false
       # The workspace belongs to the runner's user, but the container runs as root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      # tests/deploy/tools.sh installs Kubernetes, Podman and PostgreSQL 18 with micromamba.
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          micromamba-binary-path: /usr/local/bin/micromamba
-          init-shell: none
-          generate-run-shell: false
+      - uses: ./.github/actions/micromamba
       - run: tests/run.sh ${{ matrix.options }}
       - if: always()
         uses: actions/upload-artifact@v4

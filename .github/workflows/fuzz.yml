@@ -29,6 +29,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: ./.github/actions/micromamba
       # A cache entry is immutable, so each run restores the newest entry and saves another.
       - uses: actions/cache/restore@v4
         id: corpus

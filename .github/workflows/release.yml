@@ -40,6 +40,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: ./.github/actions/micromamba
       - run: tests/run.sh --step citus-verified
 
   test:
@@ -62,11 +63,13 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: ./.github/actions/micromamba
       # The archive contains this system's libraries, so they need the latest security updates.
       - run: apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get upgrade -y -q
       - run: deploy/package/optimize.sh
       - name: Build and check the package
         run: |
+          source deploy/debian.sh
           (cd build/optimized && cpack -G DEB)
           package=build/dist/oncegate_${GITHUB_REF_NAME#v}_debian${{ matrix.debian }}_amd64.deb
           install -D -m 644 build/optimized/oncegate_*.deb "$package"
@@ -104,6 +107,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: ./.github/actions/micromamba
       - name: Build and test the package and the archive
         run: |
           tests/platforms/arm64.sh

@@ -12,8 +12,9 @@ usage() {
     cat <<'TEXT'
 usage: deploy/arm64/setup.sh
 
-Installs Debian's cross compiler and qemu-user, and unpacks the current arm64 libraries into build/arm64-sysroot.
-No arm64 package is installed on the system, because some would replace their native versions. Then build with:
+Installs Clang and qemu-user, and unpacks Debian's arm64 libraries into build/arm64-sysroot. No arm64 package is
+installed on the system, because some would replace their native versions. Debian has no cross compiler of GCC 16, so
+Clang compiles with the C++ library of that version, which micromamba downloads into build/arm64-gcc. Then build with:
 
   cmake --preset arm64 && cmake --build --preset arm64
 TEXT
@@ -29,7 +30,7 @@ download_packages() {
     boost=$(apt-cache "${options[@]}" search --names-only '^libboost1' | oldest_supported_boost)
     [ -n "$boost" ] || fail "apt does not offer Boost 1.81 or later for arm64. Use Debian 12 or later."
     apt-get "${options[@]}" install -y --download-only --no-install-recommends \
-        libboost{,-url,-json}"$boost"-dev "${library_packages[@]}" ca-certificates catch2
+        libboost{,-url,-json}"$boost"-dev "${library_packages[@]}" libc6-dev ca-certificates catch2
 }
 
 # Unpacks the package file $1, and registers it so that dpkg-query and dpkg-shlibdeps can find the package of a library.
@@ -48,7 +49,10 @@ unpack() {
 }
 
 if [ $# -gt 0 ]; then usage; [ "$1" = --help ] || [ "$1" = -h ]; exit; fi
-install_missing g++-aarch64-linux-gnu qemu-user cmake ninja-build pkgconf dpkg-dev file
+command -v micromamba >/dev/null || fail "this script needs micromamba on PATH."
+install_missing clang-22 lld-22 binutils-aarch64-linux-gnu qemu-user ninja-build pkgconf dpkg-dev file
+install_toolchain
+install_from_conda_forge "$PWD/build/arm64-gcc" gxx_impl_linux-aarch64=16 --platform linux-aarch64
 
 say "Unpacking the arm64 libraries into build/arm64-sysroot"
 rm -rf "$downloads"

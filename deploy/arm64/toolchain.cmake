@@ -1,9 +1,11 @@
 # Cross-compiles for Linux arm64 with the compiler and the sysroot that setup.sh provides.
 set(CMAKE_SYSTEM_NAME Linux)
 set(CMAKE_SYSTEM_PROCESSOR aarch64)
-set(CMAKE_CXX_COMPILER aarch64-linux-gnu-g++)
-# GCC would print a note wherever the calling convention differs from that of versions before 10.
-set(CMAKE_CXX_FLAGS_INIT -Wno-psabi)
+file(GLOB gcc_folder "${CMAKE_CURRENT_LIST_DIR}/../../build/arm64-gcc/lib/gcc/*/16.*")
+set(CMAKE_CXX_COMPILER clang++-22 "--gcc-install-dir=${gcc_folder}")
+set(CMAKE_CXX_COMPILER_TARGET aarch64-linux-gnu)
+set(CMAKE_LINKER_TYPE LLD)
+set(CMAKE_STRIP aarch64-linux-gnu-strip CACHE STRING "")
 
 get_filename_component(CMAKE_SYSROOT "${CMAKE_CURRENT_LIST_DIR}/../../build/arm64-sysroot" ABSOLUTE)
 if(NOT EXISTS "${CMAKE_SYSROOT}")

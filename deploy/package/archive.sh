@@ -27,9 +27,12 @@ use_arm64_sysroot() {
 # glibc 2.34 and later resolve names through /etc/hosts and DNS without NSS modules, and OpenSSL's default provider is
 # part of libcrypto. The program therefore needs only the libraries that ldd lists.
 add_program() {
-    local libraries
-    mapfile -t libraries < <(ldd "$program" | awk '$2 == "=>" { print $3 }')
-    install -m 644 "${libraries[@]/#/"$sysroot"}" "$root/lib"
+    local library
+    ldd "$program" | awk -F ' => | \\(0x' 'NF == 3 { print $2 }' | while read -r library; do
+        # GCC's runtime is beside the program, and thus outside the sysroot.
+        if [[ $library != */lib/oncegate/* ]]; then library=$sysroot$library; fi
+        install -m 644 "$library" "$root/lib"
+    done
     install "$sysroot$loader" "$root/lib"
     ln -s "${loader##*/}" "$root/lib/oncegate"
     install --strip --strip-program="$architecture-linux-gnu-strip" "$program" "$root/lib/oncegate.bin"
@@ -43,7 +46,7 @@ add_certificates() {
 }
 
 add_licenses() {
-    local packages package
+    local packages package gcc
     mapfile -t packages < <(included_packages "$program")
     packages+=(ca-certificates)
     cp "$repository/LICENSE" "$root"
@@ -62,6 +65,11 @@ name on Debian.
 TEXT
         dpkg-query --show --showformat '${Package;-28} apt-get source ${source:Package}=${source:Version}\n' \
             "${packages[@]}"
+        gcc=$(bundled_runtime_version "$program")
+        if [ -n "$gcc" ]; then
+            printf '\nlibstdc++.so.6 and libgcc_s.so.1 are from GCC %s.\n' "$gcc"
+            sed -n '/^License: GPL-3/,/^$/ s/^ //p' "$repository/deploy/package/copyright"
+        fi
     } >"$root/licenses/README"
 }
 

@@ -1,5 +1,5 @@
-# Install rules for the program, its man page, the systemd unit and an initial configuration. To build a Debian package
-# from them, run optimize.sh and then `cpack -G DEB` in build/optimized.
+# Install rules for the man page, the systemd unit and an initial configuration. To build a Debian package from them and
+# the program, run optimize.sh and then `cpack -G DEB` in build/optimized.
 include(GNUInstallDirs)
 
 # Debian requires an address. The project has none, so this one is in a reserved domain (RFC 2606).
@@ -18,7 +18,6 @@ if(CMAKE_CROSSCOMPILING_EMULATOR)
   set(emulator "\"${CMAKE_CROSSCOMPILING_EMULATOR}\"")
 endif()
 
-install(TARGETS oncegate RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
 install(FILES ${CMAKE_CURRENT_LIST_DIR}/oncegate.service DESTINATION lib/systemd/system)
 install(FILES config/sidecar.yaml RENAME oncegate.yaml DESTINATION /etc/oncegate)
 install(FILES config/oncegate.yaml config/quickstart.yaml config/sidecar.yaml config/sidecar-postgresql.yaml config/edge.yaml

@@ -82,7 +82,7 @@ std::optional<std::string_view> match(std::string_view pattern, std::string_view
     if (path.size() <= prefix.size() + suffix.size() || !path.starts_with(prefix) || !path.ends_with(suffix))
         return std::nullopt;
     const auto path_parameter = path.substr(prefix.size(), path.size() - prefix.size() - suffix.size());
-    return path_parameter.find('/') == std::string_view::npos ? std::optional(path_parameter) : std::nullopt;
+    return path_parameter.contains('/') ? std::nullopt : std::optional(path_parameter);
 }
 
 /// Returns the error response if the request is not allowed. A write must be declared as JSON and must not come from

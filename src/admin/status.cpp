@@ -38,7 +38,7 @@ telemetry::LogOverride read_log_override(JsonBody& body, const config::Config& c
     }
     if (body.take("route") != nullptr) {
         setting.route = body.text("route", any_length);
-        if (std::ranges::count(config.routes, setting.route, &config::Route::name) == 0)
+        if (!std::ranges::contains(config.routes, setting.route, &config::Route::name))
             body.add_error("\"route\" must be the name of a configured route.");
     }
     if (body.take("duration") != nullptr) {

@@ -61,7 +61,7 @@ base::Endpoint local_endpoint(const std::string& bind) {
     server.host = address.host.empty() || address.host == "0.0.0.0" ? "127.0.0.1" : address.host;
     if (server.host == "::") server.host = "::1";
     server.port = address.port;
-    const bool ipv6 = server.host.find(':') != std::string::npos;
+    const bool ipv6 = server.host.contains(':');
     server.authority =
         ipv6 ? fmt::format("[{}]:{}", server.host, server.port) : fmt::format("{}:{}", server.host, server.port);
     return server;
@@ -71,7 +71,7 @@ Result<base::Endpoint, Error> admin_endpoint(const std::string& option) {
     const auto address = option.empty() ? config::process_environment()(admin_variable).value_or("") : option;
     if (address.empty()) return local_endpoint(config::Admin().bind);
     if (config::parse_bind(address)) return local_endpoint(address);
-    const bool lacks_scheme = address.find(':') != std::string::npos && address.find('/') == std::string::npos;
+    const bool lacks_scheme = address.contains(':') && !address.contains('/');
     const auto url = lacks_scheme ? "http://" + address : address;
     if (const auto server = config::parse_server(url); server && url.starts_with("http://")) return *server;
     return Error{fmt::format("{}: '{}' is not a valid admin address; use http://HOST:PORT",

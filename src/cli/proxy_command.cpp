@@ -78,7 +78,7 @@ std::filesystem::path state_directory() {
 std::optional<std::string> without_secrets(std::string_view url) {
     auto query = url;
     std::string result(base::take_until(query, '?'));
-    if (query.find('@') != std::string_view::npos) return std::nullopt;
+    if (query.contains('@')) return std::nullopt;
     const auto colon = result.find(':', result.find("//"));
     if (const auto at_sign = result.rfind('@'); at_sign != std::string::npos && colon < at_sign)
         result.erase(colon, at_sign - colon);
@@ -203,7 +203,7 @@ Result<base::Endpoint, Error> check_options(const ProxyOptions& options) {
     }
     if (!options.receipts.empty() && options.observe)
         return Error{receipts_flag.text() + " cannot be combined with --observe; use a configuration file"};
-    if (options.identify && !base::contains(*options.identify, "#/"))
+    if (options.identify && !options.identify->contains("#/"))
         return Error{identify_flag.text() + ": expected PATH#POINTER, such as '/api/v1/user#/id'"};
     if (options.name && !schema_of_name(*options.name))
         return Error{name_flag.text() + " must consist of 1 to 54 lower-case letters, digits and hyphens"};
@@ -223,7 +223,7 @@ Result<base::Endpoint, Error> check_options(const ProxyOptions& options) {
 std::vector<std::string> with_slash_variants(const std::vector<std::string>& patterns) {
     std::vector<std::string> variants;
     const auto add = [&](const std::string& pattern) {
-        if (std::ranges::count(variants, pattern) == 0) variants.push_back(pattern);
+        if (!std::ranges::contains(variants, pattern)) variants.push_back(pattern);
     };
     for (const auto& pattern : patterns) {
         add(pattern);
@@ -392,7 +392,7 @@ class ProxyDocument {
     /// The errors repeat only the path, because the value can contain a password.
     Result<void, Error> add_setting(std::string_view setting) {
         const auto path = base::take_while(setting, [](char c) {
-            return base::is_alpha(c) || base::is_digit(c) || base::contains("_-.[]", {&c, 1});
+            return base::is_alpha(c) || base::is_digit(c) || std::string_view("_-.[]").contains(c);
         });
         if (path.empty() || !base::consume(setting, '='))
             return Error{"--set: expected PATH=VALUE, such as 'routes[0].idempotency.ttl=72h'"};

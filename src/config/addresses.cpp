@@ -16,9 +16,7 @@ namespace oncegate::config {
 
 namespace {
 
-bool is_ipv6(std::string_view text) {
-    return text.find(':') != std::string_view::npos && base::canonical_address(text);
-}
+bool is_ipv6(std::string_view text) { return text.contains(':') && base::canonical_address(text); }
 
 bool is_dns_name(std::string_view text) {
     if (text.empty() || text.size() > 253) return false;
@@ -64,7 +62,7 @@ Result<base::Endpoint, Error> parse_unix_server(std::string_view url) {
         return Error{fmt::format(
             "'{}' is not a valid unix socket address; use unix:/PATH with the absolute path of the socket", url)};
     }
-    if (path.find(":/") != std::string_view::npos) {
+    if (path.contains(":/")) {
         return Error{
             fmt::format("'{}' must not contain ':/'; a request path cannot be appended to the socket path", url)};
     }
@@ -151,7 +149,7 @@ Result<ServiceUrl, Error> parse_service_url(std::string_view url) {
         return Error{fmt::format("'{}' {}", redact_url(url), reason)};
     };
     if (!has_http_scheme(url)) return invalid("is not an http:// or https:// URL");
-    if (url.find('#') != std::string_view::npos) return invalid("must not contain a fragment");
+    if (url.contains('#')) return invalid("must not contain a fragment");
     const auto origin = url.substr(0, url.find_first_of("/?", url.find("//") + 2));
     if (redact_url(url) != url) return invalid("must not contain credentials");
     const auto server = parse_server(origin);

@@ -270,7 +270,7 @@ struct Route {
     bool sets_forwarding_headers() const { return forwarding_headers != ForwardingHeaders::off; }
     /// Returns true if the route prevents duplicates of `method` requests, which excludes `mode: observe`.
     bool deduplicates(std::string_view method) const {
-        return policy && policy->mode == core::Mode::enforce && std::ranges::count(enforced_methods, method) > 0;
+        return policy && policy->mode == core::Mode::enforce && std::ranges::contains(enforced_methods, method);
     }
 };
 

@@ -16,7 +16,7 @@ bool is_plain(std::string_view text) {
         return false;
     if (text == "null" || text.ends_with(':')) return false;
     return std::ranges::all_of(text, [](char c) {
-        return base::is_alpha(c) || base::is_digit(c) || base::contains("/:._-+%=&@~", {&c, 1});
+        return base::is_alpha(c) || base::is_digit(c) || std::string_view("/:._-+%=&@~").contains(c);
     });
 }
 

@@ -32,7 +32,7 @@ std::vector<Cookie> read_cookies(const Fields& fields) {
         for (auto rest = field.value; !rest.empty();) {
             auto pair = base::trim_ows(base::take_until(rest, ';'));
             if (pair.empty()) continue;
-            const bool has_name = pair.find('=') != std::string_view::npos;
+            const bool has_name = pair.contains('=');
             const auto name = has_name ? base::take_until(pair, '=') : std::string_view();
             cookies.push_back({base::trim_ows(name), base::trim_ows(pair)});
         }
@@ -46,7 +46,7 @@ std::vector<SetCookie> read_set_cookies(const Fields& fields, std::int64_t now_s
         if (!base::iequals(field.name, "Set-Cookie")) continue;
         auto attributes = field.value;
         auto pair = base::take_until(attributes, ';');
-        if (pair.find('=') == std::string_view::npos) continue;
+        if (!pair.contains('=')) continue;
         const auto name = base::trim_ows(base::take_until(pair, '='));
         const auto value = base::trim_ows(pair);
         cookies.push_back({name, value, value.empty() || value == R"("")" || has_expired(attributes, now_seconds)});

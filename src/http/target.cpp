@@ -18,7 +18,7 @@ bool is_uri_host(std::string_view host) {
     if (host.starts_with("[V")) return is_uri_host(base::to_lower(host));
     if (host.starts_with('[')) {
         // Reject an IPv6 zone ID such as "%eth0" explicitly. HTTP does not allow it, but recent Boost versions do.
-        return host.ends_with(']') && host.find('%') == std::string_view::npos && urls::parse_authority(host);
+        return host.ends_with(']') && !host.contains('%') && urls::parse_authority(host);
     }
     // Check the host name's characters directly, because parse_authority() in Boost 1.81 rejects valid names that start
     // with an IPv4 address, such as 10.0.0.1.example.com.

@@ -53,7 +53,7 @@ bool SingleFlight::Follower::reserve(std::size_t limit) {
     const std::lock_guard lock(shard_.mutex);
     const auto entry = shard_.entries.find(id_);
     const bool already_notified =
-        entry == shard_.entries.end() || std::ranges::count(entry->second.waiters, waiter_) == 0;
+        entry == shard_.entries.end() || !std::ranges::contains(entry->second.waiters, waiter_);
     if (already_notified) return true;
     waiter_->reserved = std::cmp_less(std::ranges::count_if(entry->second.waiters, &Waiter::reserved), limit);
     return waiter_->reserved;

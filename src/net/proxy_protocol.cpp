@@ -42,7 +42,7 @@ ProxyHeader malformed_header() { return {}; }
 
 /// Returns the canonical form of an address, or nullopt if it is invalid or belongs to the other family.
 std::optional<std::string> parse_line_address(std::string_view text, bool is_ipv6) {
-    if (text.find('\0') != std::string_view::npos || base::contains(text, ":") != is_ipv6) return std::nullopt;
+    if (text.contains('\0') || text.contains(":") != is_ipv6) return std::nullopt;
     return base::canonical_address(text);
 }
 

@@ -38,7 +38,7 @@ asio::ip::address unmap_v4(const asio::ip::address& address) {
 Resolver::Addresses unique(const Resolver::Addresses& resolved) {
     Resolver::Addresses addresses;
     for (const auto& address : resolved) {
-        if (std::ranges::count(addresses, unmap_v4(address)) == 0) addresses.push_back(unmap_v4(address));
+        if (!std::ranges::contains(addresses, unmap_v4(address))) addresses.push_back(unmap_v4(address));
     }
     return addresses;
 }

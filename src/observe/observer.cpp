@@ -159,7 +159,7 @@ bool Observer::reads_key_from(std::string_view header) const {
     constexpr auto kind = core::KeyLocation::Kind::header;
     if (!route_.policy || route_.policy->mode == core::Mode::off)
         return !has_store_ && core::is_key_location(default_policy().key, kind, header);
-    return std::ranges::count(route_.enforced_methods, head_.method) > 0 &&
+    return std::ranges::contains(route_.enforced_methods, head_.method) &&
            core::is_key_location(route_.policy->key, kind, header);
 }
 

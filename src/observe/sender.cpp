@@ -34,7 +34,7 @@ bool is_placeholder(std::string_view value) {
     // A token ends with a longer word, and need not be decoded. The first two characters may belong to an escape.
     constexpr std::size_t long_word = std::string_view("undefined").size() + 3;
     value = value.substr(0, value.find_last_not_of(delimiters) + 1);
-    const auto is_plain = [&](char c) { return c != '%' && c != '+' && delimiters.find(c) == delimiters.npos; };
+    const auto is_plain = [&](char c) { return c != '%' && c != '+' && !delimiters.contains(c); };
     if (value.size() >= long_word && std::ranges::all_of(value.substr(value.size() - long_word), is_plain))
         return false;
 
@@ -72,7 +72,7 @@ bool is_verified(const Sender& sender) {
 bool is_caller_value(const Sender& sender, CredentialKind kind, std::string_view name, std::string_view value) {
     if (kind == CredentialKind::client_cert && sender.peer.trust == http::Peer::Trust::trusted) return false;
     // A token cannot contain brackets (RFC 9110, section 11.2), but "[object Object]" and an unexpanded "${token}" do.
-    const auto has = [&](char c) { return value.find(c) != value.npos; };
+    const auto has = [&](char c) { return value.contains(c); };
     if (name == "authorization" && (has('[') || has('{') || has('<'))) return false;
     const auto& rule = sender.caller.source.policy.credentials;
     // An entry that matches every name does not state which of them identifies a caller.

@@ -314,7 +314,7 @@ WorkerConfig::WorkerConfig(std::shared_ptr<const ConfigSnapshot> loaded, const E
 
 void WorkerConfig::retire(const WorkerConfig* next) {
     for (const auto& pool : pools_) {
-        if (next == nullptr || std::ranges::count(next->pools_, pool) == 0) pool->shut_down();
+        if (next == nullptr || !std::ranges::contains(next->pools_, pool)) pool->shut_down();
     }
 }
 

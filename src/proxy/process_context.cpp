@@ -7,7 +7,7 @@
 namespace oncegate::proxy {
 
 async::ClientId ProcessContext::client_at(std::string_view address) const {
-    const auto parsed = address.find(':') == std::string_view::npos ? std::nullopt : base::Cidr::parse(address);
+    const auto parsed = !address.contains(':') ? std::nullopt : base::Cidr::parse(address);
     return parsed ? budget.client(base::Cidr{parsed->address, 64}.masked().text()) : budget.client(address);
 }
 

@@ -9,7 +9,7 @@ namespace oncegate::proxy {
 
 bool is_enforced(const config::Route& route, std::string_view method) {
     return route.policy && route.policy->mode != core::Mode::off &&
-           std::ranges::count(route.enforced_methods, method) > 0;
+           std::ranges::contains(route.enforced_methods, method);
 }
 
 bool inherits_cors(const config::Route& route, const http::RequestHead& head) {

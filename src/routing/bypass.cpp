@@ -47,7 +47,7 @@ class BypassCheck {
     bool needs_form() {
         if (head_.method != "POST") return false;
         const auto type = base::to_lower(head_.fields.combined("Content-Type").value_or(""));
-        const auto is_type = [&](std::string_view name) { return type.find(name) != std::string::npos; };
+        const auto is_type = [&](std::string_view name) { return type.contains(name); };
         if (!type.empty() && !is_type(http::urlencoded_type) && !is_type("multipart/")) return false;
         // Rack also parses a body without a type as a form. Only an attacker would send a streamed form in this way.
         const bool only_access = type.empty() && details_.is_streamed;
@@ -268,7 +268,7 @@ class BypassCheck {
     bool has_sent_literals(const http::PathPattern& pattern) const {
         const auto sent = base::fold(path(false));
         return std::ranges::all_of(pattern.segments(), [&](const std::string& segment) {
-            return segment == "{}" || base::contains(sent, base::fold(segment));
+            return segment == "{}" || sent.contains(base::fold(segment));
         });
     }
 

@@ -353,7 +353,7 @@ std::string explain(const Config& config, const http::RequestHead& head) {
         return out + "mode is off: the request is forwarded without idempotency protection\n";
     if (route.policy->mode == core::Mode::observe)
         out += "mode is observe: the request is counted, and forwarded without idempotency protection\n";
-    if (std::ranges::count(route.enforced_methods, head.method) == 0) {
+    if (!std::ranges::contains(route.enforced_methods, head.method)) {
         out += fmt::format("not enforced for {}: this policy applies to {}", head.method,
                            fmt::join(route.enforced_methods, ", "));
         return out + "; the request is forwarded without idempotency protection, even if it has a key\n";

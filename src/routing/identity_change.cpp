@@ -35,7 +35,7 @@ std::string describe_changes(const SettingChanges& changes) {
 /// Returns the entries of `key.from` that only `previous` has.
 std::vector<std::string> removed_sources(const RouteIdentity& previous, const RouteIdentity& next) {
     auto removed = previous.keys.sources;
-    std::erase_if(removed, [&](const auto& source) { return std::ranges::count(next.keys.sources, source) > 0; });
+    std::erase_if(removed, [&](const auto& source) { return std::ranges::contains(next.keys.sources, source); });
     return removed;
 }
 
@@ -72,7 +72,7 @@ std::string toggle_trailing_slash(const std::string& path) {
 bool is_prefix_match(const http::RouteMatch& match) { return !match.path || match.path->text().ends_with("/**"); }
 
 bool enforces_method(const RouteIdentity& route, const std::string& method) {
-    return route.mode == core::Mode::enforce && std::ranges::count(route.methods, method) > 0;
+    return route.mode == core::Mode::enforce && std::ranges::contains(route.methods, method);
 }
 
 /// Routes the requests of a stored route through a new configuration.
@@ -153,7 +153,7 @@ class ChangeFinder {
             }
             return;
         }
-        if (next == nullptr || std::ranges::count(next->methods, method) == 0) {
+        if (next == nullptr || !std::ranges::contains(next->methods, method)) {
             if (next != nullptr && is_rejected_as_unsigned(*next, method)) return;
             warnings_.try_emplace(Loss::policy, example + " has no idempotency policy, so its retries execute again");
             return;
@@ -287,7 +287,7 @@ bool RouteConflict::may_have_previous_key(const http::RequestHead& head) const {
 
 bool RouteConflict::affects(std::size_t index, const http::RequestHead& head) const {
     if (!change.routes.contains(index)) return false;
-    const auto is_protected = [&](const auto& method) { return std::ranges::count(stored.methods, method) > 0; };
+    const auto is_protected = [&](const auto& method) { return std::ranges::contains(stored.methods, method); };
     // A POST can also have a method override in its body.
     if (head.method != "POST" && !is_protected(head.method) &&
         std::ranges::none_of(http::method_overrides(head, stored.methods), is_protected))

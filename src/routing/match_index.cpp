@@ -18,7 +18,7 @@ MatchIndex::Key MatchIndex::key_of(const http::RouteMatch& match) {
     if (!match.path) return key;
     for (const auto& segment : match.path->segments()) {
         // A literal with an escape has several spellings: `%24export` also matches `$export`.
-        if (segment == "{}" || base::contains(segment, "%")) {
+        if (segment == "{}" || segment.contains("%")) {
             key.emplace_back();
         } else if (!segment.empty()) {
             key.emplace_back(segment);

@@ -300,7 +300,7 @@ OverlapFinder::OverlapFinder(const Config& config) : router_(config) {
         if (route.rewrite.changes_paths()) continue;  // Its handler can be that of any other pattern.
         for (const auto& segment : path_pattern(route).segments()) {
             const auto stem = base::to_lower(segment.substr(0, segment.find_first_of(".;")));
-            const bool is_any = stem.empty() || segment == "{}" || base::contains(segment, "%");
+            const bool is_any = stem.empty() || segment == "{}" || segment.contains("%");
             stems.push_back(is_any ? 0 : numbers.try_emplace(stem, numbers.size() + 1).first->second);
         }
     }

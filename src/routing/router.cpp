@@ -30,7 +30,7 @@ bool variants_share_a_record(const core::Policy& policy) {
 std::vector<std::string_view> policy_group_key(const Route& route, std::span<const std::string_view> ignored) {
     std::vector<std::string_view> key;
     for (const auto& setting : route.policy_values) {
-        if (std::ranges::count(ignored, setting.key) == 0) key.emplace_back(setting.value);
+        if (!std::ranges::contains(ignored, setting.key)) key.emplace_back(setting.value);
     }
     if (has_kind(route.policy->scope, core::ScopePart::Kind::route)) key.emplace_back(route.id());
     return key;
@@ -66,7 +66,7 @@ std::vector<std::string> required_literals(const Route& route) {
     for (std::string_view rest = path_pattern(route).text(); !rest.empty();) {
         const auto segment = base::take_until(rest, '/');
         const auto stem = segment.substr(0, segment.find_first_of(";.%{*"));
-        const bool is_replaced = route.rewrite.changes_paths() && base::contains(route.rewrite.prefix, stem);
+        const bool is_replaced = route.rewrite.changes_paths() && route.rewrite.prefix.contains(stem);
         if (!stem.empty() && !is_replaced) literals.push_back(base::to_lower(stem));
     }
     return literals;
@@ -142,7 +142,7 @@ bool Router::only_adds_receipts(const Route& route, const Route& general) const 
 }
 
 bool Router::has_literals(const Route& route, std::string_view folded_path) const {
-    const auto is_in_path = [&](std::string_view literal) { return base::contains(folded_path, literal); };
+    const auto is_in_path = [&](std::string_view literal) { return folded_path.contains(literal); };
     return std::ranges::all_of(literals_[index_of(route)], is_in_path);
 }
 

@@ -197,7 +197,7 @@ void warn_about_client_ip(const config::Server& server, const Route& route, std:
 
 /// Some payment providers notify by GET, with the ID in the query. Listing GET beside POST does not protect those.
 void warn_about_get(const Route& route, std::vector<std::string>& messages) {
-    if (std::ranges::count(route.match.methods, "GET") == 0) return;
+    if (!std::ranges::contains(route.match.methods, "GET")) return;
     const auto reads_query = [](const auto& locations) { return has_kind(locations, core::KeyLocation::Kind::query); };
     if (!core::receives_events(*route.policy) && std::ranges::none_of(route.policy->key.from, reads_query)) return;
     messages.push_back(

@@ -257,7 +257,7 @@ class ActiveRequest {
 
     proxy::Rejection variant_rejection(const routing::Bypass& bypass) const {
         const auto message = bypass.operator_message();
-        if (base::contains(http::split_target(head_.target).path, "//")) {
+        if (http::split_target(head_.target).path.contains("//")) {
             process_.log.warn_throttled("rejected a request with a double slash in its path",
                                         message + " If the client's base URL ends with a slash, remove that slash.");
         } else {

@@ -158,9 +158,7 @@ struct ListRecords {
                              (routes.empty() || std::binary_search(routes.begin(), routes.end(), record_route));
         return matches ? effective : std::nullopt;
     }
-    bool matches_state(core::State state) const {
-        return states.empty() || std::find(states.begin(), states.end(), state) != states.end();
-    }
+    bool matches_state(core::State state) const { return states.empty() || std::ranges::contains(states, state); }
     /// Returns `id_prefix` followed by `filler` bytes.
     RecordId padded_prefix(std::uint8_t filler) const {
         RecordId id;

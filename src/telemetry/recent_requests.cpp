@@ -10,7 +10,7 @@ namespace oncegate::telemetry {
 
 bool RequestFilter::matches(const RecentRequest& request) const {
     return request.status >= min_status && request.status <= max_status && (!outcome || request.outcome == *outcome) &&
-           (!requires_key || !request.key_hash().empty()) && request.path.find(path) != std::string::npos;
+           (!requires_key || !request.key_hash().empty()) && request.path.contains(path);
 }
 
 std::size_t RecentRequests::shard_of(std::string_view key_hash) {
@@ -36,7 +36,7 @@ void RecentRequests::add(const RequestInfo& info) {
     using enum Outcome;
     constexpr std::array conflicts{in_flight,   key_reused,      credentials_mismatch,
                                    key_expired, outcome_unknown, not_replayable};
-    if (!info.key_hash.empty() && info.attempt == 0 && std::ranges::count(conflicts, info.outcome) > 0) {
+    if (!info.key_hash.empty() && info.attempt == 0 && std::ranges::contains(conflicts, info.outcome)) {
         const std::lock_guard lock(rejections_mutex_);
         const auto earlier = std::find_if(rejections_.begin(), rejections_.end(), [&](const auto& other) {
             return other.key_hash() == request.key_hash() && other.outcome == request.outcome;

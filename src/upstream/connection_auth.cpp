@@ -23,7 +23,7 @@ ConnectionAuth classify_credentials(std::string_view credentials) {
     if (scheme == connection_schemes.end()) return ConnectionAuth::none;
     if (*scheme == "NTLM") return ConnectionAuth::ntlm;
     const auto token = base::decode_base64(base::trim_ows(credentials.substr(scheme->size())));
-    return token && base::contains(*token, "NTLMSSP") ? ConnectionAuth::ntlm : ConnectionAuth::other;
+    return token && token->contains("NTLMSSP") ? ConnectionAuth::ntlm : ConnectionAuth::other;
 }
 
 }  // namespace

@@ -25,7 +25,7 @@ bool is_printable_ascii(std::string_view text) {
 /// Returns true if `text` is not empty and has only letters, digits and characters of `punctuation`.
 bool is_word_with(std::string_view text, std::string_view punctuation) {
     return !text.empty() && std::ranges::all_of(text, [&](char c) {
-        return base::is_alpha(c) || base::is_digit(c) || punctuation.find(c) != std::string_view::npos;
+        return base::is_alpha(c) || base::is_digit(c) || punctuation.contains(c);
     });
 }
 
@@ -44,7 +44,7 @@ bool is_ordinary_field(std::string_view name, std::string_view value) {
 }
 
 bool is_ordinary_head(const http::RequestHead& head) {
-    if (std::ranges::find(common_methods, head.method) == common_methods.end()) return false;
+    if (!std::ranges::contains(common_methods, head.method)) return false;
     if (!head.target.starts_with('/') || !is_printable_ascii(head.target)) return false;
     std::size_t bytes = head.target.size();
     for (const auto [name, value] : head.fields) {

@@ -269,7 +269,7 @@ def main():
     if not 1 <= options.instances <= CLIENTS:
         parser.error(f"--instances must be from 1 to {CLIENTS}, so that each instance has a client")
     if not (redis_peer.is_installed() and shutil.which("node") and shutil.which("npm")):
-        parser.error(f"the peers require the packages nodejs, npm, {redis_peer.PACKAGES}")
+        parser.error(f"the peers require Node.js 26 and the packages {redis_peer.PACKAGES}")
     directory = tempfile.gettempdir()
     file_system = subprocess.check_output(["df", "--output=fstype", directory], text=True).split()[-1]
     if file_system in ("tmpfs", "ramfs") and not options.smoke:

@@ -59,12 +59,15 @@ class ArchiveCase(SystemCase):
 class Contents(ArchiveCase):
     def test_every_library_has_its_license(self):
         libraries = [name for name in os.listdir(f"{self.installed}/lib") if ".so" in name]
-        owners = run("dpkg-query", "--search", *(f"*/lib/x86_64-linux-gnu/{name}" for name in libraries)).decode()
+        from_debian = [name for name in libraries if name not in ("libstdc++.so.6", "libgcc_s.so.1")]
+        owners = run("dpkg-query", "--search", *(f"*/lib/x86_64-linux-gnu/{name}" for name in from_debian)).decode()
         packages = {*re.findall(r"(?m)^(\S+):amd64: ", owners), "ca-certificates", "libcli11-dev", "libjs-chart.js"}
         self.assertIn("libpq5", packages)
         for package in packages:
             text = read_file(f"{self.installed}/licenses/{package}.txt")
             self.assertEqual(text, read_file(f"/usr/share/doc/{package}/copyright"))
+        readme = read_file(f"{self.installed}/licenses/README")
+        self.assertRegex(readme, r"(?ms)^libstdc\+\+6 |are from GCC \d+\..*Runtime Library Exception")
         self.assertIn("LESSER GENERAL PUBLIC", read_file(f"{self.installed}/licenses/common-licenses/LGPL-2.1"))
         self.assertEqual(read_file(f"{self.installed}/LICENSE"), read_text("LICENSE"))
 

@@ -1,7 +1,8 @@
 """Builds the image with Podman, and runs the `docker run` and `docker exec` commands of the README and the manual.
 
-The base image comes from debootstrap, so the test needs no registry. The containers use temporary storage and a private
-network namespace. The test is skipped if Podman cannot run a container with a published port.
+The base image comes from debootstrap, and micromamba from PATH, so the test needs no registry. The containers use
+temporary storage and a private network namespace. The test is skipped if Podman cannot run a container with a published
+port.
 """
 
 import json
@@ -25,6 +26,7 @@ pytestmark = [pytest.mark.full, pytest.mark.serial, pytest.mark.timeout(5400)]
 
 MANUAL = "deploy/docs/how-to/install.md"
 BASE = "docker.io/library/debian:trixie-slim"
+MICROMAMBA = "docker.io/mambaorg/micromamba:2"
 IMAGE = f"oncegate:{project_version()}"
 BUILD_SECONDS = 4800
 PAYMENT = ("curl -sS -i --noproxy '*' http://127.0.0.1:8080/v1/payments -H 'Content-Type: application/json' "
@@ -111,7 +113,7 @@ def documented(prefix, page=MANUAL):
 
 
 @unittest.skipIf(os.geteuid() != 0, "debootstrap and Podman's bridge network need root")
-@pytest.mark.needs("podman", "debootstrap")
+@pytest.mark.needs("podman", "debootstrap", "micromamba")
 class Container(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
@@ -136,6 +138,8 @@ class Container(unittest.TestCase):
     def import_base_image(cls):
         cls.podman.run(f"debootstrap --variant=minbase trixie base && tar -C base -c . | docker import - {BASE}",
                        seconds=BUILD_SECONDS, host_network=True)
+        cls.podman.run('install -D "$(command -v micromamba)" tool/usr/bin/micromamba && '
+                       f"tar -C tool -c . | docker import - {MICROMAMBA}")
 
     @classmethod
     def build_image(cls):

@@ -140,5 +140,5 @@ def test_installed_packages_and_no_install_need_no_root(root):
         as_nobody() { setpriv --reuid=nobody --regid=nogroup --clear-groups "$@"; }
         as_nobody bash -euc 'source deploy/debian.sh; install_missing systemd; install_programs ip:iproute2'
         fails as_nobody deploy/quickstart.sh --no-install 2>log
-        grep 'error: missing dependencies: .*cmake' log
+        grep 'error: missing dependencies: .*ninja-build' log
     """)

@@ -132,8 +132,17 @@ class Package(unittest.TestCase):
         self.assertEqual([line for line in listing if line[0][5] == "w" or line[0][8] == "w"], [])
         files = {line[5].removeprefix(".") for line in listing if line[0][0] == "-"}
         documents = {path for path in files if path.startswith("/usr/share/doc/oncegate/")}
-        self.assertEqual(files - documents, {"/usr/bin/oncegate", "/usr/lib/systemd/system/oncegate.service", "/etc/oncegate/oncegate.yaml",
-                                             "/usr/share/man/man1/oncegate.1.gz"})
+        runtime = {f"/usr/lib/oncegate/{name}" for name in ("libstdc++.so.6", "libgcc_s.so.1")}
+        self.assertEqual(files - documents - runtime, {"/usr/bin/oncegate", "/usr/lib/systemd/system/oncegate.service",
+                                                       "/etc/oncegate/oncegate.yaml", "/usr/share/man/man1/oncegate.1.gz"})
+
+    def test_extracted_program_loads_only_its_own_libraries_and_those_of_packages(self):
+        """The machine that installs the package does not have the compiler's runtime."""
+        root = f"{self.directory}/extracted"
+        run("dpkg-deb", "-x", self.path, root)
+        libraries = re.findall(r"=> (.*) \(0x", run("ldd", f"{root}/usr/bin/oncegate").decode())
+        self.assertTrue(any("libstdc++" in path for path in libraries), libraries)
+        self.assertEqual([path for path in libraries if not path.startswith((root, "/lib/", "/usr/lib/"))], [])
 
     def test_packaged_program_is_hardened(self):
         run("dpkg-deb", "-x", self.path, f"{self.directory}/files")
@@ -195,4 +204,4 @@ class Sbom(unittest.TestCase):
             self.assertRegex("\n".join(components), f"(?m)^{name}$")
         for component in components.values():
             self.assertTrue(component["version"] and component["licenses"], component)
-            self.assertRegex(component["purl"], r"^pkg:deb/debian/[^@]+@[^?]+\?arch=")
+            self.assertRegex(component["purl"], r"^pkg:(deb/debian/[^@]+@[^?]+\?arch=|generic/gcc@\d+\.\d+)")

@@ -45,13 +45,12 @@ install_deploy_tools() {
 install_ruff() {
     local version=0.16.9 prefix=$PWD/build/tools/ruff
     if [ "$("$prefix/bin/ruff" --version 2>/dev/null)" = "ruff $version" ]; then return 0; fi
-    say "Installing ruff $version into build/tools"
-    rm -rf "$prefix"
     if command -v micromamba >/dev/null; then
         # The package depends on Python, which the program does not use.
-        micromamba create -y -q -p "$prefix" --no-deps --override-channels -c conda-forge "ruff=$version" </dev/null ||
-            fail "micromamba could not install ruff=$version."
+        install_from_conda_forge "$prefix" "ruff=$version" --no-deps
     else
+        say "Installing ruff $version from PyPI"
+        rm -rf "$prefix"
         install_missing python3-pip
         /usr/bin/python3 -m pip install -q --only-binary :all: --target "$prefix" "ruff==$version" </dev/null ||
             fail "pip could not install ruff==$version. With micromamba on PATH, this script uses conda-forge instead."
@@ -65,9 +64,6 @@ install_database_server() {
     if [ -e "$prefix/installed" ]; then return 0; fi
     command -v micromamba >/dev/null ||
         fail "the full test suite needs micromamba to download $1 $2 from conda-forge."
-    say "Installing $1 $2 into build/tools"
-    rm -rf "$prefix"
-    micromamba create -y -q -p "$prefix" --override-channels -c conda-forge "$1=$2" </dev/null ||
-        fail "micromamba could not install $1=$2."
+    install_from_conda_forge "$prefix" "$1=$2"
     touch "$prefix/installed"
 }

@@ -31,7 +31,7 @@ while [ $# -gt 0 ]; do
     shift
 done
 
-install_build_packages clang-19 libclang-rt-19-dev libhttp-parser-dev
+install_build_packages clang-22 libclang-rt-22-dev libhttp-parser-dev
 cmake --preset fuzz >/dev/null
 cmake --build build/fuzz -j "$(build_jobs)" </dev/null
 bin_dir=build/fuzz/tests/fuzz

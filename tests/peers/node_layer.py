@@ -16,7 +16,7 @@ class NodeLayer(Program):
     layer = ""      # The npm package whose version is reported.
     keyed = can_lose_store = True
     forwards = False
-    debian = {"redis-server": "redis-server", "node": "nodejs", "npm": "npm"}
+    debian = {"redis-server": "redis-server"}
     environment = {"NODE_PATH": "@directory@/node_modules", "NODE_ENV": "production"}
 
     def __init__(self, directory, upstream_port):

@@ -45,7 +45,7 @@ bool may_meet_claimed_dead_letter(const Key& key, const ClientRequest& request) 
 bool has_cause(std::string_view code, const ClientRequest& request, const Message& message) {
     const auto& scenario = world().scenario;
     const auto& key = world().checker.key_at(request.id.key);
-    const auto says = [&](std::string_view text) { return base::contains(message.body, text); };
+    const auto says = [&](std::string_view text) { return message.body.contains(text); };
     if (code == "store-unavailable") {
         if (says("no space")) return scenario.has_small_budgets;
         return says("cannot check this route") || may_have_lost_record(key);

@@ -29,7 +29,7 @@ bool has_known_refusal(const Attempt& attempt) {
 
 bool warning_has_cause(const Instance& instance, std::string_view line) {
     const auto& scenario = world().scenario;
-    const auto says = [line](std::string_view text) { return base::contains(line, text); };
+    const auto says = [line](std::string_view text) { return line.contains(text); };
     const auto any_attempt = [&](const auto& matches) { return count_attempts(instance, matches) > 0; };
     if (says("no longer owns"))
         return any_attempt([](const Attempt& attempt) { return !has_known_refusal(attempt) && may_be_stale(attempt); });
@@ -65,7 +65,7 @@ void check_log_line(const Instance& instance, std::string_view line) {
     if (kind == Kind::examples) example::state().log.append(line).append("\n");
     if (kind >= Kind::contention) return;
     for (const auto& key : world().checker.keys)
-        expect(!base::contains(line, key.name), key.index, "{} logged a key: {}", instance.name, line);
+        expect(!line.contains(key.name), key.index, "{} logged a key: {}", instance.name, line);
     expect(!line.starts_with("warning ") || warning_has_cause(instance, line), all_keys,
            "{} logged without a cause: {}", instance.name, line);
 }

@@ -62,7 +62,7 @@ void close_if_idle(Link& link) {
 /// In a list of statuses, 599 also covers 600 to 999. A redirect has its own rule.
 bool is_freed_by_preset(const Response& response) {
     return world().scenario.frees_errors() && response.status >= 400 &&
-           !base::contains(response.fields, "Idempotency-Outcome");
+           !response.fields.contains("Idempotency-Outcome");
 }
 
 void transmit(Link& link, Response& response, const Transmission& how) {
@@ -254,9 +254,9 @@ void Upstream::answer_probe(Link& link, const RequestId& id, std::string_view ta
     note(id.key, "upstream: receives the outcome probe {}", target);
     reach(Reached::outcome_probe);
     reach(Reached::label_lookup, lookup != Lookup::key);
-    expect(lookup == Lookup::key ? base::contains(base::to_lower(target), base::to_lower(key.name))
-                                 : target.ends_with(key.label),
-           id.key, "the probe names another operation");
+    expect(
+        lookup == Lookup::key ? base::to_lower(target).contains(base::to_lower(key.name)) : target.ends_with(key.label),
+        id.key, "the probe names another operation");
     expect(!key.has_unsafe_label, id.key, "a probe was sent for an unsafe label");
     checker.on_probe(id.key);
     const auto executed = executed_at_.find(id.key);

@@ -30,12 +30,14 @@ def exempt_files(root: pathlib.Path) -> set[str]:
 
 @functools.cache
 def compiler_options() -> list[str]:
-    """Returns the macros and include paths that any file of the debug build uses."""
+    """Returns the macros and include paths that any file of the debug build uses, and the C++ library of GCC."""
     with tempfile.TemporaryDirectory() as build:
         subprocess.run(["cmake", "--preset", "debug", "-B", build], cwd=ROOT, stdout=subprocess.DEVNULL, check=True)
         entries = json.loads(pathlib.Path(build, "compile_commands.json").read_text())
     words = (word for entry in entries for word in shlex.split(entry["command"].replace(" -isystem ", " -isystem")))
-    return list(dict.fromkeys(word for word in words if word.startswith(("-D", "-I", "-isystem", "-std="))))
+    libgcc = subprocess.run(["g++", "-print-libgcc-file-name"], capture_output=True, text=True, check=True).stdout
+    return [*dict.fromkeys(word for word in words if word.startswith(("-D", "-I", "-isystem", "-std="))),
+            f"--gcc-install-dir={pathlib.Path(libgcc.strip()).parent}"]
 
 
 def clang_tidy(root: pathlib.Path, paths: list[str], folder: str) -> Command:

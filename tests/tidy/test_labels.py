@@ -12,7 +12,7 @@ pytestmark = pytest.mark.full
 
 class Labels(unittest.TestCase):
     def compile(self, source: str) -> subprocess.CompletedProcess:
-        command = ["c++", "-std=c++20", "-fsyntax-only", "-I", str(ROOT / "src"), "-x", "c++", "-"]
+        command = ["g++", "-std=c++23", "-fsyntax-only", "-I", str(ROOT / "src"), "-x", "c++", "-"]
         return subprocess.run(command, input=source, capture_output=True, text=True, check=False)
 
     def test_an_appended_outcome_needs_a_name_and_then_has_its_own_counter(self):

@@ -53,7 +53,7 @@ FilterMatch match_path(std::string_view stored, std::string_view wanted) {
     const bool is_truncated = core::may_be_truncated(stored, core::max_summary_path_bytes);
     // A path that was truncated after "pay_1" can belong to "pay_17".
     const auto segments = decoded_segments(is_truncated ? stored.substr(0, stored.rfind('/')) : stored);
-    if (std::ranges::count(segments, wanted) > 0 || !std::ranges::search(segments, decoded_segments(wanted)).empty())
+    if (std::ranges::contains(segments, wanted) || !std::ranges::search(segments, decoded_segments(wanted)).empty())
         return FilterMatch::yes;
     return is_truncated ? FilterMatch::unreadable : FilterMatch::no;
 }

@@ -138,7 +138,7 @@ Task<PageResult> read_page(store::Store& store, const ListQuery& query, std::siz
     command.limit = size;
     for (const auto& name : query.filter.states) {
         for (const auto state : stored_states(name)) {
-            if (std::ranges::count(command.states, state) == 0) command.states.push_back(state);
+            if (!std::ranges::contains(command.states, state)) command.states.push_back(state);
         }
     }
     auto page = co_await store.execute(command);
@@ -182,9 +182,7 @@ struct MatchedBatch {
 Task<Result<MatchedBatch, Response>> read_matches(const Services& services, const ListQuery& query, std::size_t size) {
     const auto& filter = query.filter;
     const bool only_dead_letters = filter.states.size() == 1 && filter.states.front() == undelivered;
-    // GCC 14 crashes if the coroutine stores this function pointer in a local variable.
-    auto read = (only_dead_letters ? read_dead_letter_page : read_page)(services.store, query, size);
-    auto page = co_await std::move(read);
+    auto page = co_await (only_dead_letters ? read_dead_letter_page : read_page)(services.store, query, size);
     if (page.has_error()) co_return page.error();
     MatchedBatch batch{.next = page->next, .reached_ms = page->reached_ms};
     const auto matches = co_await apply_filter(services, filter, query.routes, std::move(page->records));
@@ -204,7 +202,7 @@ Task<Result<MatchedBatch, Response>> read_matches(const Services& services, cons
 /// It needs no `status`, because no unknown outcome matches that condition.
 boost::json::object incident_json(const Incident& incident, const RecordFilter& filter, const config::Config& config) {
     const auto* route = find_keyed_route(config, incident.route);
-    const bool only_blocked = !filter.states.empty() && std::ranges::count(filter.states, "unknown") == 0;
+    const bool only_blocked = !filter.states.empty() && !std::ranges::contains(filter.states, "unknown");
     // The reason is quoted because it can be a part of another group's reason.
     boost::json::object selection{{"state", only_blocked ? blocked : "unknown"},
                                   {"route", incident.route},

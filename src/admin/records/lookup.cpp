@@ -149,7 +149,7 @@ std::vector<std::string> keys_of_text(const Services& services, std::string_view
     for (const auto& route : config->routes) {
         if (!route.policy) continue;
         auto key = normalize_key(route.policy->key, text);
-        if (std::ranges::count(keys, key) == 0) keys.push_back(std::move(key));
+        if (!std::ranges::contains(keys, key)) keys.push_back(std::move(key));
     }
     return keys;
 }

@@ -61,7 +61,7 @@ bool RecordRoutes::belongs_to(const core::Record& record, std::string_view name)
     const auto* named = find_keyed_route(*config_, name);
     const auto routes = routes_of(record);
     if (named == nullptr || named->name != name || routes.empty()) return record.route == name;
-    return std::ranges::count(routes, first_of_pair(*config_, named)) > 0;
+    return std::ranges::contains(routes, first_of_pair(*config_, named));
 }
 
 core::Delivery RecordRoutes::delivery_of(const core::Record& record) const {

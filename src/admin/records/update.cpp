@@ -296,7 +296,6 @@ Task<AuditResult> try_redeliver(const Services& services, const Target& target, 
 
 /// Handles a request to release, resolve or redeliver a record, and writes the audit log line. `read` parses the
 /// action-specific members of the JSON body, and `apply` uses the result to change the record.
-/// They are template arguments because GCC 14 crashes if the coroutine stores them as function pointers.
 template <auto read, auto apply>
 Task<Response> update_record(const Request& request, std::string_view action) {
     const auto id = co_await resolve_record_id(request);

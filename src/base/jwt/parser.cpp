@@ -98,7 +98,7 @@ bool is_supported(const json::object& jwk) {
     const auto crv = string_member(jwk, "crv");
     if (string_member(jwk, "use").value_or("sig") != "sig") return false;
     if (const auto* operations = jwk.if_contains("key_ops"); operations != nullptr && operations->is_array()) {
-        if (std::ranges::count(operations->get_array(), json::value("verify")) == 0) return false;
+        if (!std::ranges::contains(operations->get_array(), json::value("verify"))) return false;
     }
     if (kty == "RSA" || kty == "oct") return true;
     if (kty == "OKP") return crv == "Ed25519";
@@ -278,7 +278,7 @@ Result<TokenKey::Type, Error> token_key_type(const EVP_PKEY* key) {
 Result<std::vector<TokenKey>, Error> parse_token_keys(std::string_view text) {
     const auto first = text.find_first_not_of(" \t\r\n");
     const bool is_json = first != std::string_view::npos && text[first] == '{';
-    if (!is_json && text.find("-----BEGIN ") == std::string_view::npos) {
+    if (!is_json && !text.contains("-----BEGIN ")) {
         return Error{
             "file is neither PEM nor JSON; to use an HMAC secret, put it in a JWK Set: "
             R"({"keys": [{"kty": "oct", "k": "BASE64URL"}]})"};

@@ -47,7 +47,7 @@ std::optional<JwtObject> decode_object(std::string_view part) {
 }
 
 bool is_allowed(const std::vector<std::string>& allowed, std::string_view value) {
-    return allowed.empty() || std::find(allowed.begin(), allowed.end(), value) != allowed.end();
+    return allowed.empty() || std::ranges::contains(allowed, value);
 }
 
 bool is_allowed(const std::vector<std::string>& allowed, const JwtAlgorithm& algorithm) {

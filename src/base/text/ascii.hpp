@@ -27,8 +27,6 @@ constexpr bool is_visible(char c) { return c > ' ' && c < 0x7F; }
 /// Returns true for a byte that must not occur in a field value (RFC 9110, section 5.5).
 constexpr bool is_invalid_in_field(char c) { return is_control(c) && c != '\t'; }
 
-constexpr bool contains(std::string_view text, std::string_view part) { return text.find(part) != text.npos; }
-
 /// Counts the occurrences of `c`, up to `limit`. If they are rare, this is much faster than std::count().
 constexpr std::size_t count_up_to(std::string_view text, char c, std::size_t limit) {
     std::size_t count = 0;
@@ -79,8 +77,7 @@ inline constexpr auto alphanumeric_bytes = [] {
 /// Returns true if a header name has a character other than letters, digits and those in `allowed`.
 constexpr bool has_separator_except(std::string_view name, std::string_view allowed) {
     return std::any_of(name.begin(), name.end(), [&](char c) {
-        return !alphanumeric_bytes[static_cast<unsigned char>(c)] &&
-               std::find(allowed.begin(), allowed.end(), c) == allowed.end();
+        return !alphanumeric_bytes[static_cast<unsigned char>(c)] && !std::ranges::contains(allowed, c);
     });
 }
 

@@ -122,7 +122,7 @@ class ApiReader {
     /// Swagger 2.0 has no variables in `basePath`. The routes of an unrendered template would match no request.
     void read_base_path() {
         const auto& path = text_of(root_, "basePath");
-        if (base::contains(path, "{"))
+        if (path.contains("{"))
             errors_.add(*root_.find("basePath"), "'basePath' is a template; download the document from the server");
         base_paths_[&root_] = {server_path(path)};
     }
@@ -224,7 +224,7 @@ class ApiReader {
     void read_header(const std::string& name, bool required) {
         if (known_sources_.contains("header:" + base::to_lower(name))) return;
         const auto word = base::letters_of(name);
-        const auto mentions = [&](std::string_view part) { return word.find(part) != std::string::npos; };
+        const auto mentions = [&](std::string_view part) { return word.contains(part); };
         if (mentions("idempoten")) return;  // read_key() has listed it.
         const bool is_tenant = selects_tenant(name) || mentions("tenant") || mentions("account") || mentions("organi");
         if (is_tenant && is_simple_name(name) && config::check_identity_header(name)) {
@@ -294,14 +294,13 @@ class ApiReader {
         const std::initializer_list<std::string_view> names{
             "idempotency",   "idempotencykey", "idempotencytoken", "idempotencyid",
             "idempotentkey", "idempotencekey", "paypalrequestid",  "repeatabilityrequestid"};
-        const bool is_exact = std::ranges::count(names, word) > 0;
+        const bool is_exact = std::ranges::contains(names, word);
         // Only headers can have a vendor prefix. A member such as `parent_idempotency_key` names another request.
         const bool has_prefix = !is_exact && in == "header" && ends_with_any(word, names);
         if (has_prefix) prefixed_.insert(word);
         const bool is_key = is_exact || (has_prefix && accepts_prefix_);
         // These names are also used for values that differ between retries or are the same in all requests.
-        if (!is_exact && !has_prefix && word.find("idempoten") == std::string::npos && word != "requestid" &&
-            word != "clienttoken")
+        if (!is_exact && !has_prefix && !word.contains("idempoten") && word != "requestid" && word != "clienttoken")
             return false;
         const auto& schema = declared.kind == Kind::mapping ? resolve(declared) : absent;
         const auto& type = text_of(schema, "type");

@@ -31,7 +31,7 @@ Pattern to_pattern(const std::string& path_template) {
     for (std::string_view rest = normalized; base::consume(rest, '/');) {
         const auto segment = base::take_while(rest, [](char c) { return c != '/'; });
         const bool is_placeholder = segment.starts_with('{') && segment.find('}') + 1 == segment.size();
-        if (segment.find('*') != std::string_view::npos || segment.ends_with("+}")) {
+        if (segment.contains('*') || segment.ends_with("+}")) {
             text += "/**";
             pattern.order += "/\xff";
             pattern.exact = false;
@@ -118,8 +118,7 @@ class Planner {
     void add_prefix(const Operation& operation) {
         const auto resource = operation.path.substr(0, operation.path.find('/', 1));
         const auto pattern = to_pattern(operation.base_path + resource + "/**");
-        if (resource.find('{') == std::string::npos && pattern.path.text() != "/**")
-            prefixes_.emplace(pattern.order, pattern);
+        if (!resource.contains('{') && pattern.path.text() != "/**") prefixes_.emplace(pattern.order, pattern);
     }
 
     bool is_obstructed(const std::string& method, const Pattern& pattern) const {
@@ -172,7 +171,7 @@ std::vector<PlannedRoute> plan_routes(Api& api) {
         if (!operation.key.required) continue;
         const auto order = to_pattern(operation.base_path + operation.path).order;
         const auto requires_key = [&](const PlannedRoute& route) {
-            return route.key.required && std::ranges::count(route.methods, operation.method) > 0 &&
+            return route.key.required && std::ranges::contains(route.methods, operation.method) &&
                    to_pattern(route.path).order == order;
         };
         if (std::ranges::none_of(*routes, requires_key)) relaxed.push_back(&operation);

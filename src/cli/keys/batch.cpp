@@ -29,7 +29,7 @@ AdminClient::Message change_request(const KeysOptions& options, const Batch& bat
     auto body = change_body(options, std::move(members));
     body["if"] = precondition_of(record);
     // A state counts as confirmed only if the operator named it in the filter.
-    const bool named = std::ranges::count(options.filter.states, string_at(record, "state")) > 0;
+    const bool named = std::ranges::contains(options.filter.states, string_at(record, "state"));
     if (batch.action == "release" && named) body["state"] = record.at("state");
     return {fmt::format("/v1/records/{}/{}", string_at(record, "id"), batch.action), json::serialize(body)};
 }
@@ -124,7 +124,7 @@ void require_confirmation(const KeysOptions& options, const Batch& batch,
     const auto count = batch.records.size();
     if (!options.confirm.empty()) {
         if (options.confirm == confirmation_value(batch)) return;
-        if (options.confirm.find('-') == std::string::npos)
+        if (!options.confirm.contains('-'))
             throw BadInput("--confirm needs the whole value that --dry-run prints, not only the count");
         throw BadInput(fmt::format(
             "nothing was changed, because the filter now selects other records, or they{} have changed since the dry "

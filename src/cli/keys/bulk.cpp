@@ -26,7 +26,7 @@ std::string_view action_name(BulkAction action) { return action == BulkAction::r
 /// have no stored request to lose, and a redelivery selects dead letters and pending retries.
 json::array preview_records(const AdminClient& admin, KeysFilter filter, BulkAction action) {
     const bool is_release = action == BulkAction::release;
-    if (!filter.statuses.empty() && (!is_release || std::ranges::count(filter.states, "completed") == 0)) {
+    if (!filter.statuses.empty() && (!is_release || !std::ranges::contains(filter.states, "completed"))) {
         throw BadInput(fmt::format("--status matches only completed records; {}",
                                    is_release ? "add --state completed to release them"
                                               : "use --reason-contains to select failed deliveries"));
@@ -84,7 +84,7 @@ std::string release_advice(const KeysOptions& options, const json::object& filte
 /// Returns the number of records whose `release_effects` contain `effect`.
 std::ptrdiff_t count_effect(const json::array& preview, std::string_view effect) {
     return std::ranges::count_if(preview, [&](const json::value& record) {
-        return std::ranges::count(record.at("release_effects").as_array(), json::value(effect)) > 0;
+        return std::ranges::contains(record.at("release_effects").as_array(), json::value(effect));
     });
 }
 

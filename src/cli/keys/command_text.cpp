@@ -17,7 +17,7 @@ namespace {
 /// Quotes an argument for a POSIX shell, if necessary.
 std::string shell_argument(std::string_view text) {
     const auto is_plain = [](char c) {
-        return base::is_alpha(c) || base::is_digit(c) || base::contains("-_.,:/=@+", {&c, 1});
+        return base::is_alpha(c) || base::is_digit(c) || std::string_view("-_.,:/=@+").contains(c);
     };
     return std::ranges::all_of(text, is_plain) ? std::string(text) : base::shell_quoted(text);
 }

@@ -36,7 +36,7 @@ std::string sanitize(std::string_view text, std::string_view kept = {}) {
         const auto character = text.substr(0, static_cast<std::size_t>(std::max(ones, 1)));
         std::uint32_t code_point = static_cast<unsigned char>(character.front()) & (0x7FU >> ones);
         for (const char c : character.substr(1)) code_point = code_point << 6 | (static_cast<unsigned char>(c) & 0x3FU);
-        const bool escaped = is_control_character(code_point) && kept.find(character) == std::string_view::npos;
+        const bool escaped = is_control_character(code_point) && !kept.contains(character);
         out += escaped ? fmt::format("\\u{:04x}", code_point) : std::string(character);
         text.remove_prefix(character.size());
     }

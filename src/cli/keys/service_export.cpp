@@ -54,10 +54,10 @@ std::string_view take_json_value(std::string_view& text) {
 std::map<std::string, std::string_view> written_members(std::string_view object) {
     std::map<std::string, std::string_view> members;
     object.remove_prefix(object.find('{') + 1);
-    while (base::contains(object, "\"")) {
+    while (object.contains("\"")) {
         const auto written_name = json::parse(take_json_value(object));
         const std::string name(written_name.as_string());
-        if (std::ranges::count(export_members, name) == 0)
+        if (!std::ranges::contains(export_members, name))
             throw BadInput(fmt::format("the member {} is unknown; the members are {}", json::serialize(written_name),
                                        fmt::join(export_members, ", ")));
         if (!members.emplace(name, take_json_value(object)).second)
@@ -107,9 +107,9 @@ void validate_resolution(const std::string& members) {
 
 /// Returns the likely reason why a line is not JSON. An editor shows none of the first three.
 std::string_view syntax_advice(std::string_view text) {
-    if (!base::is_utf8(text) || text.find('\0') != text.npos) return "save the file as UTF-8";
+    if (!base::is_utf8(text) || text.contains('\0')) return "save the file as UTF-8";
     if (text.starts_with("\xEF\xBB\xBF")) return "remove the byte order mark of the file that was appended here";
-    if (base::contains(text, "}\r{")) return "end the lines with LF or CRLF instead of CR";
+    if (text.contains("}\r{")) return "end the lines with LF or CRLF instead of CR";
     return "write one object on each line, without a header or footer";
 }
 

@@ -70,7 +70,7 @@ http::Fields read_headers(const CLI::App& command, const std::string& option, co
         for (std::string_view rest = text; !rest.empty();) {
             auto line = base::take_until(rest, '\n');
             if (base::trim_ows(line).empty()) continue;
-            const bool has_colon = base::contains(line, ":");
+            const bool has_colon = line.contains(":");
             const auto name = base::take_until(line, ':');
             if (!has_colon || !base::is_token(name) || std::ranges::any_of(line, base::is_invalid_in_field))
                 reject(option, "expected 'Name: value', or @FILE with one such header on each line");
@@ -93,13 +93,12 @@ void replace_headers(http::Fields& fields, const http::Fields& replacements) {
 http::Fields credential_headers(const CLI::App& command) {
     http::Fields fields;
     for (const auto& user : values_of(command, "--user")) {
-        if (!base::contains(user, ":")) reject("--user", "expected USER:PASSWORD, or USER: for an empty password");
+        if (!user.contains(":")) reject("--user", "expected USER:PASSWORD, or USER: for an empty password");
         fields.add("Authorization", "Basic " + base::encode_base64(user));
     }
     const auto cookies = values_of(command, "--cookie");
     for (const auto& cookie : cookies) {
-        if (!base::contains(cookie, "=") || cookie.starts_with('@') ||
-            std::ranges::any_of(cookie, base::is_invalid_in_field))
+        if (!cookie.contains("=") || cookie.starts_with('@') || std::ranges::any_of(cookie, base::is_invalid_in_field))
             reject("--cookie", "expected NAME=VALUE; a cookie file is not supported");
     }
     if (!cookies.empty()) fields.add("Cookie", base::trim_ows(fmt::to_string(fmt::join(cookies, "; "))));
@@ -168,8 +167,7 @@ std::string make_key(const CLI::App& command, const Placeholders& placeholders) 
 
 bool is_random_key(const std::string& key, const Request& request, const Placeholders& placeholders) {
     const auto uuid = placeholders.expand("{uuid}");
-    const bool is_exposed =
-        base::contains(key, uuid) && (base::contains(request.head.target, uuid) || base::contains(request.body, uuid));
+    const bool is_exposed = key.contains(uuid) && (request.head.target.contains(uuid) || request.body.contains(uuid));
     return !is_exposed && core::has_random_part(boost::algorithm::replace_all_copy(key, "\"", ""));
 }
 

@@ -79,7 +79,7 @@ class Sender {
             const auto resolved = wait_for(resolver_.resolve(server.host, timeout_));
             if (!resolved) return Error{"It was not sent: cannot resolve the host name: " + resolved.error().message()};
             for (const auto& ip : *resolved)
-                if (std::ranges::count(addresses, ip.to_string(), &Address::ip) == 0)
+                if (!std::ranges::contains(addresses, ip.to_string(), &Address::ip))
                     addresses.push_back({ip.to_string()});
         }
         for (;;) {

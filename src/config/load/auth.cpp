@@ -134,7 +134,7 @@ std::optional<std::string> key_file_or_url(const Node& node, Diagnostics& errors
 }
 
 std::optional<std::string> discoverable_issuer(const Node& node, Diagnostics& errors) {
-    if (has_http_scheme(node.text) && node.text.find('?') == std::string::npos) return key_url(node, errors);
+    if (has_http_scheme(node.text) && !node.text.contains('?')) return key_url(node, errors);
     return errors.reject(node, "must be a URL without a query for OpenID Connect Discovery; otherwise set jwt.keys");
 }
 
@@ -142,7 +142,7 @@ std::optional<std::string> algorithm(const Node& node, Diagnostics& errors) {
     auto value = text(node, errors);
     if (!value) return std::nullopt;
     const auto supported = base::token_algorithms();
-    if (std::ranges::find(supported, *value) != supported.end()) return value;
+    if (std::ranges::contains(supported, *value)) return value;
     if (base::iequals(*value, "none")) {
         return errors.reject(node, "algorithm 'none' is not allowed because anyone can forge an unsigned token");
     }

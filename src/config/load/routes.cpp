@@ -51,7 +51,7 @@ void read_methods(const Node& node, Diagnostics& errors, RouteMatch& match) {
          list_items(node, errors, "must contain at least one method; omit the key to match all methods")) {
         auto method = method_name(*item, errors);
         if (!method) continue;
-        if (std::ranges::find(match.methods, *method) != match.methods.end()) {
+        if (std::ranges::contains(match.methods, *method)) {
             errors.add(*item, "{} is already in this list", *method);
         }
         match.methods.push_back(std::move(*method));
@@ -134,8 +134,7 @@ void read_edits(const Node& node, Diagnostics& errors, http::HeaderEdits& edits)
         if (!seen.insert(base::to_lower(name)).second)
             result =
                 Error{"is listed more than once; a header can appear only once across the 'set' and 'remove' settings"};
-        if (name.find('*') != std::string::npos)
-            result = Error{"contains a wildcard, which is not supported; list each header by name"};
+        if (name.contains('*')) result = Error{"contains a wildcard, which is not supported; list each header by name"};
         if (!base::is_token(name)) result = Error{"is not a valid header name"};
         if (!result) errors.add(location, "{}: '{}' {}", path, name, result.error().message);
         return result.has_value();
@@ -256,7 +255,7 @@ void read_retries(const Node& node, Diagnostics& errors, unsigned& retries) {
     errors.add(node, "expected the number of retries; retry conditions are not supported");
 }
 
-bool has_wildcard(const std::vector<std::string>& names) { return std::ranges::find(names, "*") != names.end(); }
+bool has_wildcard(const std::vector<std::string>& names) { return std::ranges::contains(names, "*"); }
 
 void read_origins(const Node& node, Diagnostics& errors, std::vector<std::string>& origins) {
     for (const Node* item :
@@ -266,7 +265,7 @@ void read_origins(const Node& node, Diagnostics& errors, std::vector<std::string
             errors.add(*item, "'{}' {}", redact_url(item->text), valid.error().message);
             continue;
         }
-        if (std::ranges::count(origins, item->text) > 0) errors.add(*item, "is already in this list");
+        if (std::ranges::contains(origins, item->text)) errors.add(*item, "is already in this list");
         origins.push_back(item->text);
     }
     if (has_wildcard(origins) && origins.size() > 1) errors.add(node, "'*' cannot be combined with other origins");
@@ -352,7 +351,7 @@ std::vector<std::string> enforced_methods(const RouteMatch& match) {
 /// Reports an `idempotency` value that is a plain name instead of a mapping. The error suggests the correct form,
 /// `idempotency: { policy: NAME }` or `idempotency: { preset: NAME }`.
 void reject_bare_policy(const Node& node, const NamedPolicies& policies, Diagnostics& errors) {
-    const bool is_named_policy = std::ranges::count(policies, node.text, &NamedPolicies::value_type::first) > 0;
+    const bool is_named_policy = std::ranges::contains(policies, node.text, &NamedPolicies::value_type::first);
     const std::string key = core::preset(node.text) && !is_named_policy ? "preset" : "policy";
     const std::string value = is_named_policy || key == "preset" ? yaml_text(node.text) : "NAME";
     errors.add(node, "expected a mapping; use idempotency: {{ {}: {} }}", key, value);

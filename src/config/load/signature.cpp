@@ -155,7 +155,7 @@ bool allows_missing_key(const core::KeyRule& key) { return !key.required && !cor
 
 /// Returns true if a route's GET requests are probably notifications. In an ordinary API, they only read.
 bool expects_notifications_by_get(const Route& route) {
-    if (std::ranges::count(route.match.methods, "GET") == 0) return false;
+    if (!std::ranges::contains(route.match.methods, "GET")) return false;
     const auto reads_query = [](const auto& parts) { return has_kind(parts, core::KeyLocation::Kind::query); };
     return core::receives_events(*route.policy) || std::ranges::any_of(route.policy->key.from, reads_query);
 }

@@ -25,14 +25,14 @@ bool has_valid_port_syntax(std::string_view host) {
 /// Returns false if a PostgreSQL URL appears to contain unescaped credentials. Part of the password could then be
 /// parsed as the host, port or database name and leak in connection errors.
 bool is_unambiguous(std::string_view url) {
-    if (boost::urls::make_pct_string_view(url).has_error() || url.find("%00") != std::string_view::npos) return false;
+    if (boost::urls::make_pct_string_view(url).has_error() || url.contains("%00")) return false;
     url.remove_prefix(url.find("//") + 2);
     url = url.substr(0, url.find('?'));
     auto hosts = url.substr(0, url.find('/'));
     const auto at_sign = hosts.find('@');
-    if (at_sign == std::string_view::npos && url.find('@') != std::string_view::npos) return false;
+    if (at_sign == std::string_view::npos && url.contains('@')) return false;
     if (at_sign != std::string_view::npos) hosts.remove_prefix(at_sign + 1);
-    if (hosts.find('@') != std::string_view::npos) return false;
+    if (hosts.contains('@')) return false;
     while (!hosts.empty()) {
         if (!has_valid_port_syntax(base::take_until(hosts, ','))) return false;
     }
@@ -71,7 +71,7 @@ void read_url_file(const Node& node, Diagnostics& errors, Store& store) {
 void read_acknowledgments(const Node& node, Diagnostics& errors, std::set<std::string>& entries) {
     for (const Node* item : list_items(node, errors)) {
         if (!name(*item, errors)) continue;
-        if (item->text.find('@') == std::string::npos)
+        if (!item->text.contains('@'))
             errors.add(*item, "must have the form ROUTE@CODE; copy the entry from the message that refuses the change");
         entries.insert(item->text);
     }

@@ -196,7 +196,7 @@ Result<void, Error> check_argument(std::string_view placeholder, const std::opti
     if (placeholder == ":CLAIM" && (!name || name->empty())) return Error{"requires a claim name, such as jwt:sub"};
     if (placeholder == ":NAME")
         return name && base::is_token(*name) ? check_identity_header(*name) : Error{"requires a valid header name"};
-    if (placeholder == ":COOKIE" && (!is_plain_name(name) || name->find('*') != std::string::npos))
+    if (placeholder == ":COOKIE" && (!is_plain_name(name) || name->contains('*')))
         return Error{"requires a valid cookie name, such as cookie:session"};
     if (placeholder == ":PATTERN") {
         if (!is_plain_name(name)) return Error{"requires a valid name"};
@@ -226,7 +226,7 @@ std::string part_hint(const std::string& keyword, const std::string& part,
         keywords.push_back(syntax.keyword);
         forms.push_back(syntax.keyword + syntax.argument);
     }
-    const bool is_header = normalized != keyword && base::is_token(keyword) && part.find(':') == std::string::npos;
+    const bool is_header = normalized != keyword && base::is_token(keyword) && !part.contains(':');
     if (is_header) return fmt::format("; did you mean 'header:{}'?", part);
     auto hint = name_hint(keyword, keywords);
     return hint.starts_with("; did you mean") ? hint : name_hint(keyword, forms);
@@ -409,7 +409,7 @@ std::optional<std::vector<std::string>> read_ignore(const Node& node, Diagnostic
         if (pointer->empty()) {
             errors.add(*item,
                        "an empty JSON pointer ignores the entire body; remove 'body' from fingerprint.include instead");
-        } else if (std::ranges::find(pointers, *pointer) != pointers.end()) {
+        } else if (std::ranges::contains(pointers, *pointer)) {
             errors.add(*item, "'{}' is already in this list", item->text);
         }
         pointers.push_back(std::move(*pointer));
@@ -470,7 +470,7 @@ std::optional<KeyLocation> key_location(const Node& node, Diagnostics& errors) {
         return KeyLocation{kind == "query" ? KeyLocation::Kind::query : KeyLocation::Kind::form, name};
     }
     const auto known = node.type->keyword_list();
-    if (*value == "signed_content" && std::ranges::count(known, *value) > 0)
+    if (*value == "signed_content" && std::ranges::contains(known, *value))
         return KeyLocation{KeyLocation::Kind::signed_content, {}};
     return reject("is not a valid key source" + name_hint(kind, known));
 }

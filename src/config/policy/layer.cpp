@@ -144,12 +144,12 @@ std::optional<PolicyChain> build_chain(const PolicyLayer& route, const NamedPoli
         for (const auto& [name, layer] : named) names.push_back(name);
         const auto found = std::ranges::find(names, *value);
         if (found == names.end()) {
-            if (std::ranges::count(core::preset_names(), *value) != 0)
+            if (std::ranges::contains(core::preset_names(), *value))
                 return errors.reject(base, "unknown policy '{0}'; did you mean 'preset: {0}'?", *value);
             return errors.reject(base, "unknown policy '{}'{}", *value, name_hint(*value, names));
         }
         const PolicyLayer* layer = &named[static_cast<std::size_t>(found - names.begin())].second;
-        if (std::ranges::find(chain, layer) != chain.end()) {
+        if (std::ranges::contains(chain, layer)) {
             return errors.reject(
                 base, "circular policy inheritance; a policy cannot inherit from itself, directly or indirectly");
         }

@@ -119,7 +119,7 @@ std::optional<std::string> probe_path(const Node& node, Diagnostics& errors) {
 
 std::optional<std::string> result_pointer(const Node& node, Diagnostics& errors) {
     auto pointer = json_pointer(node, errors);
-    if (!pointer || (base::contains(*pointer, "/*/") && std::ranges::count(*pointer, '*') == 1)) return pointer;
+    if (!pointer || (pointer->contains("/*/") && std::ranges::count(*pointer, '*') == 1)) return pointer;
     return errors.reject(node, "must have one * for the list's element, such as /results/*/order_id");
 }
 
@@ -369,7 +369,7 @@ void read_errors(const Node& node, Diagnostics& errors, Policy& policy) {
         }
     }
     for (const auto& entry : node.entries) {
-        if (std::ranges::count(names, entry.key) == 0) report_unknown_key(node, entry, names, errors);
+        if (!std::ranges::contains(names, entry.key)) report_unknown_key(node, entry, names, errors);
     }
 }
 
@@ -481,7 +481,7 @@ const std::vector<PolicySetting>& policy_settings() {
         const auto keys = one_of(explain_order).keyword_list();
         for (const std::string_view key : keys) add_row(all, *std::ranges::find(policy_rows, key, &Definition::key));
         for (const auto& row : policy_rows) {
-            if (std::ranges::count(keys, row.key) == 0) add_row(all, row);
+            if (!std::ranges::contains(keys, row.key)) add_row(all, row);
         }
         return all;
     }();

@@ -81,7 +81,7 @@ void add_keyword_forms(const ValueType& type, Forms& forms) {
     json::array examples;
     std::vector<std::string> patterns;
     for (const auto& keyword : type.keyword_list()) {
-        if (keyword.find(':') != std::string::npos) {
+        if (keyword.contains(':')) {
             patterns.push_back(keyword.substr(0, keyword.find_last_of(":/") + 1) + ".*");
             examples.emplace_back(keyword);
             continue;
@@ -155,7 +155,7 @@ Forms setting_forms(const ValueType& type) {
 /// Returns the default in YAML. A list of one item is written as that item if the setting allows it.
 std::string default_text(const Definition& setting) {
     const auto yaml = setting.if_absent.value(setting);
-    const bool is_single = setting.type.shape == Shape::single_or_list && yaml.find(',') == std::string::npos;
+    const bool is_single = setting.type.shape == Shape::single_or_list && !yaml.contains(',');
     return is_single && yaml.starts_with('[') ? yaml.substr(1, yaml.size() - 2) : yaml;
 }
 

@@ -24,8 +24,7 @@ const std::map<std::string_view, std::set<std::string_view>> keys_by_section{
 std::string indentation_hint(std::string_view key, std::string_view path) {
     // Suggest an indentation error only in outer sections and in a route's `match` and `idempotency` blocks. Elsewhere
     // the hint would mislead: a user who writes `key` under `tls` means `private_key`, not `idempotency.key`.
-    const bool is_shallow =
-        path.find('.') == std::string_view::npos || path.ends_with(".match") || path.ends_with(".idempotency");
+    const bool is_shallow = !path.contains('.') || path.ends_with(".match") || path.ends_with(".idempotency");
     if (!is_shallow) return {};
     for (const auto& [section, keys] : keys_by_section) {
         if (keys.contains(key) && !path.ends_with(section)) {
@@ -65,7 +64,7 @@ const Node* Section::find(std::string_view key) const {
     return value != nullptr && value->kind == Node::Kind::blank ? nullptr : value;
 }
 
-bool Section::has_errors(std::string_view key) const { return std::ranges::count(invalid_keys_, key) > 0; }
+bool Section::has_errors(std::string_view key) const { return std::ranges::contains(invalid_keys_, key); }
 
 void report_unknown_key(const Node& mapping, const Node::Entry& entry, const std::vector<std::string>& known,
                         Diagnostics& errors) {

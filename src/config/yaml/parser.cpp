@@ -214,7 +214,7 @@ bool is_variable_name(std::string_view name) {
 /// Expands one variable reference. `reference` is the text between `${` and `}`.
 Result<std::string, Error> expand_reference(std::string_view reference, const Environment& environment,
                                             EmptyVariable empty) {
-    if (reference.find("${") != std::string_view::npos)
+    if (reference.contains("${"))
         return Error{"variable references cannot be nested; the default in ${NAME:-default} must be plain text"};
     const auto separator = reference.find(":-");
     const std::string name(reference.substr(0, separator));
@@ -239,7 +239,7 @@ Result<std::string, Error> expand_reference(std::string_view reference, const En
 void expand_variables(Node& node, const Environment& environment, Diagnostics& errors) {
     for (auto& item : node.items) expand_variables(item, environment, errors);
     for (auto& entry : node.entries) expand_variables(entry.value, environment, errors);
-    if (node.kind != Node::Kind::scalar || node.text.find("${") == std::string::npos) return;
+    if (node.kind != Node::Kind::scalar || !node.text.contains("${")) return;
     const bool selects_store = node.type != nullptr && node.type->selects_store;
     const auto empty = selects_store ? EmptyVariable::rejected : EmptyVariable::selects_default;
     auto text = substitute(node.text, environment, empty);
@@ -284,14 +284,13 @@ std::string syntax_hint(std::string_view yaml, const YAML::ParserException& erro
         if (line[column] == '{') return fmt::format(hint, '{', R"(["http://${HOST}"] or { path: "/orders/{id}" })");
     }
     const auto indentation = line.substr(0, line.find_first_not_of(" \t"));
-    const bool is_in_flow = message.find("flow not found") != std::string_view::npos;  // Tabs are valid there.
-    if (!is_in_flow && indentation.find('\t') != std::string_view::npos)
-        return "; the line is indented with a tab; use spaces";
-    if (line.find("]:") != std::string_view::npos && line.find_first_of("\"'") == std::string_view::npos) {
+    const bool is_in_flow = message.contains("flow not found");  // Tabs are valid there.
+    if (!is_in_flow && indentation.contains('\t')) return "; the line is indented with a tab; use spaces";
+    if (line.contains("]:") && line.find_first_of("\"'") == std::string_view::npos) {
         return "; an address that starts with '[' must be quoted";
     }
     if (is_in_flow) return "; check for a missing ']' or '}' before this position";
-    if (message.find("not found") == std::string_view::npos && message != "illegal map value") return {};
+    if (!message.contains("not found") && message != "illegal map value") return {};
     return "; check the indentation, and quote any value that contains ': '";
 }
 

@@ -32,9 +32,7 @@ std::optional<T> check_range(const Node& node, Diagnostics& errors, std::optiona
 }
 
 /// Redacts a URL that was given in place of a file name, as in `url_file: postgresql://user:password@host`.
-std::string printable_path(const std::string& path) {
-    return path.find("://") == std::string::npos ? path : redact_url(path);
-}
+std::string printable_path(const std::string& path) { return path.contains("://") ? redact_url(path) : path; }
 
 }  // namespace
 
@@ -115,7 +113,7 @@ std::optional<std::string> media_type(const Node& node, Diagnostics& errors) {
 
 std::optional<std::string> http_url(const Node& node, Diagnostics& errors) {
     auto input = text(node, errors);
-    if (input && input->find('#') != std::string::npos) {
+    if (input && input->contains('#')) {
         return errors.reject(node,
                              "'{}' must not contain a fragment because the problem type is appended as the fragment",
                              redact_url(*input));

@@ -50,7 +50,7 @@ const CredentialName setting_entry{CredentialKind::query, std::string(1, '\0')};
 constexpr std::string_view none_combined{"\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0", value_digest_bytes - 1};
 
 bool is_storable_name(std::string_view name) {
-    return name.size() <= max_bound_name_bytes && name.find('\0') == name.npos && name != combined_credentials;
+    return name.size() <= max_bound_name_bytes && !name.contains('\0') && name != combined_credentials;
 }
 
 /// Limits the size of a record by combining the values that have a long name or come last.

@@ -43,11 +43,10 @@ std::optional<std::string> token_caller(std::string_view token) {
 /// credentials change between attempts.
 std::optional<std::string_view> signer_id(std::string_view scheme, std::string_view credentials) {
     const auto is_one_of = [](std::string_view name, std::initializer_list<std::string_view> names) {
-        return std::ranges::count(names, name) > 0;
+        return std::ranges::contains(names, name);
     };
-    using base::contains;
     const auto scheme_name = base::letters_of(scheme);
-    bool is_signed = contains(scheme_name, "hmac") || contains(scheme_name, "sign") || contains(scheme_name, "sha") ||
+    bool is_signed = scheme_name.contains("hmac") || scheme_name.contains("sign") || scheme_name.contains("sha") ||
                      is_one_of(scheme_name, {"negotiate", "ntlm"});
     // Parameters, as in AWS SigV4, Digest, Hawk, HTTP Signatures and OAuth 1.0.
     for (auto rest = credentials; !rest.empty();) {
@@ -64,7 +63,7 @@ std::optional<std::string_view> signer_id(std::string_view scheme, std::string_v
     }
     // ACCOUNT:SIGNATURE, as in Azure's SharedKey and version 2 of AWS signatures.
     const auto account = credentials.substr(0, credentials.find(':'));
-    if (account.size() < credentials.size() && !contains(account, "=") &&
+    if (account.size() < credentials.size() && !account.contains("=") &&
         !is_one_of(scheme_name, {"bearer", "basic", "token"}))
         return account;
     return is_signed ? std::optional(std::string_view()) : std::nullopt;
@@ -83,7 +82,7 @@ std::string claimed_caller(std::string_view authorization) {
     } else {
         const auto text = base::to_lower(authorization);
         for (const auto* parameter : {"signature=", "signature: ", "sig=", "sig%3d"}) {
-            if (text.find(parameter) != std::string::npos) return "signed:";
+            if (text.contains(parameter)) return "signed:";
         }
     }
     for (const std::string_view known : {"Bearer", "Basic", "Token"}) {

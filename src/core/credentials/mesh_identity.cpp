@@ -32,8 +32,7 @@ std::vector<std::string> mesh_identity(std::span<const std::string> values) {
                 has_spiffe_uri = has_spiffe_uri || pair.starts_with("URI=spiffe://");
                 all.append(pair).append(";");
                 // With an open quote, a client could hide the element that its proxy appends inside an ignored value.
-                const bool is_ignored =
-                    (name == "Hash" || name == "Cert" || name == "Chain") && pair.find(',') == pair.npos;
+                const bool is_ignored = (name == "Hash" || name == "Cert" || name == "Chain") && !pair.contains(',');
                 if (!is_ignored) stable.append(pair).append(";");
             }
             result.push_back(has_spiffe_uri ? stable : all);

@@ -56,7 +56,7 @@ constexpr NameList secret_words(std::to_array<std::string_view>(
 
 std::string fold_name(std::string_view name) {
     auto folded = base::to_lower(name);
-    if (folded.find('_') != folded.npos) std::ranges::replace(folded, '_', '-');
+    if (folded.contains('_')) std::ranges::replace(folded, '_', '-');
     return folded;
 }
 

@@ -17,7 +17,7 @@ bool is_caller_part(const ScopePart& part) { return part.kind == ScopePart::Kind
 /// Returns true if values of `kind` whose names cannot be read must be compared.
 bool compares_unnamed(const CredentialFilter& filter, CredentialKind kind) {
     const auto& rule = filter.policy.credentials;
-    if (std::ranges::count(rule.include, kind, &CredentialPart::kind) > 0) return true;
+    if (std::ranges::contains(rule.include, kind, &CredentialPart::kind)) return true;
     const auto matches_all = [&](const CredentialPart& entry) { return entry.kind == kind && entry.name == "*"; };
     return filter.set != CredentialSet::tenant && std::ranges::none_of(rule.ignore, matches_all);
 }
@@ -117,7 +117,7 @@ bool is_nameless_token(std::string_view name, std::string_view value) {
 }
 
 bool may_contain_cookie(std::string_view value) {
-    return base::contains(value, "=") && value.find('=', value.find_first_of(", \t")) != value.npos;
+    return value.contains("=") && value.find('=', value.find_first_of(", \t")) != value.npos;
 }
 
 CredentialValues read_credentials(const CredentialSource& source, const CredentialFilter& filter) {

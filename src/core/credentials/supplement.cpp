@@ -19,7 +19,7 @@ bool may_be_secret(const CredentialSource& source, CredentialKind kind, std::str
     // Other callers know a copy of the key, and a URL such as that in the cookie authjs.callback-url.
     const bool is_url = value.starts_with("http:") || value.starts_with("https:") || value.starts_with("http%3A") ||
                         value.starts_with("https%3A");
-    return value.size() >= min_secret_bytes && !is_url && (source.key.empty() || !base::contains(value, source.key));
+    return value.size() >= min_secret_bytes && !is_url && (source.key.empty() || !value.contains(source.key));
 }
 
 bool is_selected_secret(const CredentialSource& source, const CredentialValues::value_type& item) {

@@ -35,7 +35,7 @@ std::string canonical_escapes(std::string_view text, std::string_view delimiters
         }
         const int byte = base::hex_byte(text.substr(i + 1));
         if (byte < 0) return std::string(text);
-        if (delimiters.find(static_cast<char>(byte)) == std::string_view::npos) {
+        if (!delimiters.contains(static_cast<char>(byte))) {
             out.push_back(static_cast<char>(byte));
         } else {
             out.append(fmt::format("%{:02X}", byte));
@@ -88,7 +88,7 @@ base::Digest uncompressed_digest(std::string_view form_type, std::string_view co
 std::string canonical_host(const http::RequestHead& head) {
     const auto host = http::extract_host(http::effective_host(head));
     const bool is_address = host.starts_with('[') || host.find_first_not_of("0123456789.") == std::string_view::npos;
-    return is_address || host.find('.') == std::string_view::npos ? std::string() : base::to_lower(host);
+    return is_address || !host.contains('.') ? std::string() : base::to_lower(host);
 }
 
 std::string canonical_path(std::string_view path) { return canonical_escapes(path, "%:/?#[]@!$&'()*+,;=\\", '+'); }

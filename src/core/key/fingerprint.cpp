@@ -154,7 +154,7 @@ class PartHasher {
 
 bool compares_whole_request(const FingerprintRule& rule) {
     using Kind = FingerprintPart::Kind;
-    const auto includes = [&](Kind kind) { return std::ranges::count(rule.include, kind, &FingerprintPart::kind) > 0; };
+    const auto includes = [&](Kind kind) { return std::ranges::contains(rule.include, kind, &FingerprintPart::kind); };
     return !rule.off && rule.ignore.empty() && includes(Kind::path) && includes(Kind::query) && includes(Kind::body);
 }
 

@@ -164,7 +164,7 @@ KeyResult read_key(const KeyRule& rule, const http::RequestHead& head, std::stri
         if (!std::ranges::all_of(values, may_be_present)) continue;
         unusable = true;
         // The hidden value would take precedence over the later sources.
-        if (std::ranges::count(values, ExtractedKey::Kind::unreadable, &ExtractedKey::kind) > 0) break;
+        if (std::ranges::contains(values, ExtractedKey::Kind::unreadable, &ExtractedKey::kind)) break;
     }
     if (content && !*content) return undecodable_body_error(content->error());
     // If the key is optional, reporting it as missing would forward the request without protection.

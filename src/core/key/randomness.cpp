@@ -18,9 +18,7 @@ namespace {
 /// The end of the random part that is searched for. It is the same with and without the hyphens of a UUID.
 constexpr std::size_t searched_length = 12;
 
-bool is_one_of(char c, std::string_view characters) {
-    return characters.find(base::lower(c)) != std::string_view::npos;
-}
+bool is_one_of(char c, std::string_view characters) { return characters.contains(base::lower(c)); }
 
 bool is_random_uuid(std::string_view text) {
     return is_uuid(text) && is_one_of(text[14], "47") && is_one_of(text[19], "89ab");
@@ -106,7 +104,7 @@ KeyClass classify_key(const KeyRule& rule, std::string_view key, const http::Req
     // A single occurrence is the key itself, unless the key came from a header.
     if (count > 1 || (count == 1 && is_in_key_header(rule, head.fields, needle))) return KeyClass::exposed;
     if (!content) return KeyClass::unsearched;
-    if (base::contains(*content, "%") || base::contains(*content, "\\u00"))
+    if (content->contains("%") || content->contains("\\u00"))
         count = std::max(count, in_target + count_occurrences(decode_escapes(*content), needle));
     // A fingerprint omits the key's header, so a retry may add it.
     return count > 1 || (count == 1 && has_key_header(rule)) ? KeyClass::ambiguous : KeyClass::random;

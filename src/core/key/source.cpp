@@ -22,8 +22,6 @@ namespace {
 
 constexpr std::size_t max_lenient_values = 16;
 
-using base::contains;
-
 bool is_blank(char c) { return static_cast<unsigned char>(c) <= ' '; }
 
 /// Returns the text before the first `separator`, or all of `text`.
@@ -85,13 +83,13 @@ bool may_contain_member(std::string_view body, std::string_view pointer) {
     if (!looks_like_json(body)) return false;
     const auto name = pointer.substr(pointer.rfind('/') + 1);
     const bool is_index = name.find_first_not_of("0123456789") == std::string_view::npos;
-    const bool is_escaped = name.find('~') != std::string_view::npos;
-    const bool is_utf16_or_utf32 = body.find('\0') != std::string_view::npos;
+    const bool is_escaped = name.contains('~');
+    const bool is_utf16_or_utf32 = body.contains('\0');
     if (is_index || is_escaped || is_utf16_or_utf32 || has_escape_of(body, name)) return true;
     // Gson and Json.NET also accept single quotes and no quotes.
     return has_occurrence(body, name, [](std::string_view before, std::string_view after) {
         if (after.starts_with('"') || after.starts_with('\'')) {
-            const bool is_value = after.size() > 1 && contains(",}]", after.substr(1, 1));
+            const bool is_value = after.size() > 1 && std::string_view(",}]").contains(after[1]);
             return before.ends_with(after.front()) && !is_value;
         }
         base::skip_ows(after);
@@ -140,7 +138,8 @@ std::string fold_candidate(std::string_view name, std::string_view field) {
 bool is_field(std::string_view name, std::string_view field) {
     if (name.size() < field.size()) return false;
     const auto folded = fold_candidate(name, field);
-    return folded.starts_with(field) && (folded.size() == field.size() || contains("[]", {&folded[field.size()], 1}));
+    return folded.starts_with(field) &&
+           (folded.size() == field.size() || std::string_view("[]").contains(folded[field.size()]));
 }
 
 using Values = std::vector<std::string_view>;
@@ -187,9 +186,9 @@ std::string all_content_types(const http::RequestHead& head) {
 /// a delimiter anywhere, even after the closing one, and a line feed as a line end.
 Values lenient_values(const http::RequestHead& head, std::string_view body, std::string_view name, bool has_pairs) {
     const auto type = all_content_types(head);
-    auto values = has_pairs || contains(type, http::urlencoded_type) ? lenient_pairs(body, name) : Values();
+    auto values = has_pairs || type.contains(http::urlencoded_type) ? lenient_pairs(body, name) : Values();
     // Parsers can disagree on the boundary, so the delimiter contains only the prefix on which they agree.
-    auto boundary = type.find("boundary=") == type.rfind("boundary=") && !contains(type, "\\") && !contains(type, "*")
+    auto boundary = type.find("boundary=") == type.rfind("boundary=") && !type.contains("\\") && !type.contains("*")
                         ? http::multipart_boundary(content_type(head))
                         : std::string();
     const auto delimiter = "--" + boundary.substr(0, boundary.find_first_of(", "));
@@ -216,8 +215,8 @@ bool has_unreadable_charset(std::string_view type) {
     while (!type.empty()) {
         auto value = base::take_until(type, ';');
         const auto name = base::take_until(value, '=');
-        if (contains(value, "charset") || (contains(name, "charset") && contains(name, "*"))) return true;
-        std::string charset(contains(name, "charset") ? value : "");
+        if (value.contains("charset") || (name.contains("charset") && name.contains("*"))) return true;
+        std::string charset(name.contains("charset") ? value : "");
         std::erase_if(charset, [](char c) { return !base::is_alpha(c) && !base::is_digit(c); });
         const auto is_prefix = [&](std::string_view prefix) { return charset.starts_with(prefix); };
         if (!charset.empty() && std::ranges::none_of(readable, is_prefix)) return true;
@@ -259,7 +258,7 @@ ExtractedKey extract_from_body(const KeyLocation& location, const http::RequestH
     auto key = is_json ? extract_json(body, location.name) : extract_form(head, body, location.name);
     if (!key.is_absent() || body.empty()) return key;
     const auto type = all_content_types(head);
-    const bool has_format = is_json ? contains(type, "json") || looks_like_json(body) : contains(type, "form");
+    const bool has_format = is_json ? type.contains("json") || looks_like_json(body) : type.contains("form");
     if (has_format && has_unreadable_charset(type)) key.kind = ExtractedKey::Kind::unreadable;
     return key;
 }

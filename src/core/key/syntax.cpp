@@ -98,7 +98,7 @@ KeyResult parse_event_attribute(const KeyRule& rule, const KeyLocation& location
         if (!unquoted || !value.empty())
             return malformed(rule, location, "starts with a double quote but is not a valid quoted string.");
         text = std::move(*unquoted);
-    } else if (value.find(", ") != std::string_view::npos) {
+    } else if (value.contains(", ")) {
         return malformed(rule, location, "contains a comma followed by a space, or was sent more than once.");
     }
     return check_text(rule, location, http::decode_urlencoded(text, text.size(), http::UrlencodedBytes::Plus::is_plus));
@@ -147,7 +147,7 @@ constexpr auto placeholders = std::to_array<std::string_view>(
 
 /// Returns true if `text` is a list of identical copies of one value, which can itself contain commas.
 bool repeats_one_value(std::string_view text) {
-    if (text.find(',') == std::string_view::npos) return false;
+    if (!text.contains(',')) return false;
     std::vector<std::string_view> members;
     http::for_each_element(text, [&](std::string_view member) { members.push_back(member); });
     // Six copies are also two or three copies of a longer value, so the prime factors of the count suffice.
@@ -242,7 +242,7 @@ KeyResult parse_sent_key(const KeyRule& rule, const KeyLocation& location, std::
     if (accepts_any_value(rule, location) && repeats_one_value(text))
         return malformed(rule, location, "was sent more than once.");
     auto key = parse_key_text(rule, location, text);
-    const bool is_placeholder = key && std::ranges::find(placeholders, *key) != placeholders.end();
+    const bool is_placeholder = key && std::ranges::contains(placeholders, *key);
     // An event or a tenant can have a nil ID, so other locations accept these values.
     if (!is_placeholder || location.kind != KeyLocation::Kind::header || !is_key_header(location.name)) return key;
     return invalid(location,

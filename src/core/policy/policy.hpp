@@ -135,7 +135,7 @@ inline bool is_issuer_part(const ScopePart& part) { return part.kind == ScopePar
 /// Returns true if any element of `parts` has the given `kind`, for example if a `scope` list has a header entry.
 template <class Part>
 bool has_kind(const std::vector<Part>& parts, typename Part::Kind kind) {
-    return std::ranges::find(parts, kind, &Part::kind) != parts.end();
+    return std::ranges::contains(parts, kind, &Part::kind);
 }
 
 /// Records store the numeric values.

@@ -140,8 +140,8 @@ std::string number_sort_key(std::string_view number) {
 }
 
 std::optional<Timestamp> parse_timestamp(std::string_view text) {
-    if (text.size() < 20 || !has_form(text.substr(0, 10), "0000-00-00") || !base::contains("Tt ", text.substr(10, 1)) ||
-        !has_form(text.substr(16, 3), ":00"))
+    if (text.size() < 20 || !has_form(text.substr(0, 10), "0000-00-00") ||
+        !std::string_view("Tt ").contains(text.substr(10, 1)) || !has_form(text.substr(16, 3), ":00"))
         return std::nullopt;
     const std::chrono::year year(two_digits(text, 0) * 100 + two_digits(text, 2));
     const auto date = year / two_digits(text, 5) / two_digits(text, 8);

@@ -51,7 +51,7 @@ bool probe_applies(const AskRule& rule, std::string_view method, std::string_vie
 }
 
 ProbePlan plan_probes(const AskRule& rule, std::string_view key, KeySpelling first, KeySpelling retry) {
-    if (!base::contains(rule.get, "{key}")) return {{std::string(key)}};
+    if (!rule.get.contains("{key}")) return {{std::string(key)}};
     const bool is_known = first != KeySpelling::unknown;
     return {stored_forms(key, is_known ? first : retry), is_known};
 }
@@ -66,7 +66,7 @@ Result<ProbeRequest, Error> make_probe(const AskRule& rule, std::string_view key
         const auto name = base::take_until(rest, '}');
         const auto value = name == "key" ? key : exact_label(original, name);
         if (value.empty()) return Error{fmt::format("the label '{}' is missing or may have been altered", name)};
-        const bool is_in_path = !base::contains(probe.target, "?");
+        const bool is_in_path = !probe.target.contains("?");
         probe.target.append(boost::urls::encode(value, boost::urls::unreserved_chars));
         probe.target.append(base::take_until(rest, '{'));
         if ((is_in_path && !is_safe_in_path(value)) || has_dot_segment(probe.target))
@@ -87,7 +87,7 @@ bool omits_parameter(const KeyRule& rule, const ProbeRequest& probe, std::string
     for (auto query = query_of(target); !query.empty();) {
         const auto pair = base::take_until(query, '&');
         const bool is_key = is_key_location(rule, KeyLocation::Kind::query, pair.substr(0, pair.find('=')));
-        if (!is_key && !base::contains(sent, fmt::format("&{}&", pair))) return true;
+        if (!is_key && !sent.contains(fmt::format("&{}&", pair))) return true;
     }
     return false;
 }

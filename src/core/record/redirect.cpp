@@ -150,13 +150,12 @@ bool corrects_slashes(const Policy& policy, const Record& record, const http::Re
     const auto location = response.fields.find("Location").value_or("");
     auto rest = location;
     // A fragment or a user name could hold a secret, and no record protects the operation on another host.
-    const bool has_user = base::contains(take_authority(rest).value_or(""), "@");
-    if (has_user || base::contains(location, "#") || changes_host(location, request)) return false;
+    const bool has_user = take_authority(rest).value_or("").contains("@");
+    if (has_user || location.contains("#") || changes_host(location, request)) return false;
     const auto sent = http::split_target(request.target);
     const auto query = std::min(location.find('?'), location.size());
     // So could a segment that ".." removes.
-    if (base::contains(base::to_lower(location.substr(0, query)), "%2e") ||
-        base::contains(location.substr(0, query), "/.."))
+    if (base::to_lower(location.substr(0, query)).contains("%2e") || location.substr(0, query).contains("/.."))
         return false;
     const auto path = target_of(escape_invalid(location.substr(0, query)), sent.path);
     return path && canonical_path(*path) != canonical_path(escape_invalid(sent.path)) &&

@@ -66,7 +66,7 @@ void append_summary_value(std::string& out, std::string_view value, std::size_t 
 
 /// Servlet containers append the session ID to the path if the client does not accept cookies.
 std::string_view without_session_id(std::string_view path) {
-    return path.find(';') == std::string_view::npos ? path : path.substr(0, base::to_lower(path).find(";jsessionid="));
+    return !path.contains(';') ? path : path.substr(0, base::to_lower(path).find(";jsessionid="));
 }
 
 bool is_body_label(const LabelRule& label) {
@@ -150,7 +150,7 @@ void append_first_redirect(std::string& summary, const RecordId& id) {
 }
 
 bool has_key(const RequestSummary& summary, const RecordId& id, std::string_view key) {
-    return std::ranges::count(summary.key_digests, digest_of_key(id, key)) > 0;
+    return std::ranges::contains(summary.key_digests, digest_of_key(id, key));
 }
 
 std::optional<RequestSummary> decode_summary(std::string_view bytes) {

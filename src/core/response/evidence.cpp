@@ -26,7 +26,7 @@ bool states_no_attempt(std::string_view proxy_status) {
         if (name == "received-status") return false;
         if (name == "attempts") has_no_attempts = value == http::sf::BareItem(std::int64_t{0});
         if (const auto* type = std::get_if<http::sf::Token>(&value); type != nullptr && name == "error")
-            is_connect_error = std::ranges::find(connect_errors, type->text) != connect_errors.end();
+            is_connect_error = std::ranges::contains(connect_errors, type->text);
     }
     return is_connect_error && has_no_attempts;
 }
@@ -34,12 +34,12 @@ bool states_no_attempt(std::string_view proxy_status) {
 /// Recognizes an error that Envoy generated, unless its text shows that Envoy had no connection to a server.
 bool is_envoy_error(const http::Fields& fields, std::string_view server, std::string_view body) {
     if (body.starts_with("upstream connect error or disconnect/reset before headers")) {
-        const bool never_connected = base::contains(body, "connection failure") ||
-                                     base::contains(body, "connection timeout") || base::contains(body, "overflow");
-        return !never_connected || base::contains(body, "retried");
+        const bool never_connected =
+            body.contains("connection failure") || body.contains("connection timeout") || body.contains("overflow");
+        return !never_connected || body.contains("retried");
     }
     // Envoy adds this header to the responses that it relays.
-    return base::contains(server, "envoy") && !fields.contains("x-envoy-upstream-service-time") &&
+    return server.contains("envoy") && !fields.contains("x-envoy-upstream-service-time") &&
            body != "no healthy upstream";
 }
 
@@ -48,11 +48,10 @@ bool is_gateway_error(const http::ResponseHead& head, std::string_view body) {
     const auto server = base::to_lower(head.fields.find("Server").value_or(""));
     const bool is_varnish = server.starts_with("varnish") || head.reason == "Backend fetch failed";
     // Apache httpd sends this page if a FastCGI server, such as PHP-FPM, crashes.
-    const bool is_apache = base::contains(body, "request due to maintenance downtime or capacity");
+    const bool is_apache = body.contains("request due to maintenance downtime or capacity");
     // Heroku's router sends this page if a dyno closes the connection (H13). A custom page appears in the same frame.
-    const bool is_heroku =
-        base::contains(body, "herokucdn.com/error-pages/application-error.html") ||
-        (base::contains(body, "<title>Application Error</title>") && base::contains(body, "<iframe"));
+    const bool is_heroku = body.contains("herokucdn.com/error-pages/application-error.html") ||
+                           (body.contains("<title>Application Error</title>") && body.contains("<iframe"));
     return is_varnish || is_apache || is_heroku || is_envoy_error(head.fields, server, body);
 }
 
@@ -63,7 +62,7 @@ bool is_haproxy_without_server(std::string_view body) {
 }
 
 bool is_heroku_maintenance(std::string_view body) {
-    return base::contains(body, "herokucdn.com/error-pages/maintenance-mode.html");
+    return body.contains("herokucdn.com/error-pages/maintenance-mode.html");
 }
 
 }  // namespace
@@ -74,7 +73,7 @@ Evidence find_evidence(const http::ResponseHead& head, std::string_view body,
     if (const auto proxy_status = head.fields.combined("Proxy-Status")) {
         if (((head.status >= 502 && head.status <= 504) || head.status == 529) && states_no_attempt(*proxy_status))
             return Evidence::not_forwarded;
-        if (base::contains(*proxy_status, "error=")) return Evidence::gateway_error;
+        if (proxy_status->contains("error=")) return Evidence::gateway_error;
     }
     std::string decoded;
     if (const auto content = http::readable_content(head.fields, body, decoded)) body = *content;

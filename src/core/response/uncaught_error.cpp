@@ -28,14 +28,14 @@ bool is_express_error_page(const http::Fields& fields, std::optional<std::string
     // An application can put the same headers on its own responses, but Express gives those an ETag.
     if (!content) return !fields.contains("ETag");
     // Express also sends the page if no handler matches the request.
-    return base::contains(*content, "<title>Error</title>") && !base::contains(*content, "<pre>Cannot P") &&
-           !base::contains(*content, "<pre>Cannot DELETE ");
+    return content->contains("<title>Error</title>") && !content->contains("<pre>Cannot P") &&
+           !content->contains("<pre>Cannot DELETE ");
 }
 
 /// Fastify's error has no distinctive header, but its body has the code of an exception from axios.
 bool is_fastify_axios_error(std::string_view content) {
-    return base::contains(content, R"("statusCode":)") && (base::contains(content, R"("code":"ERR_BAD_REQUEST")") ||
-                                                           base::contains(content, R"("code":"ERR_BAD_RESPONSE")"));
+    return content.contains(R"("statusCode":)") &&
+           (content.contains(R"("code":"ERR_BAD_REQUEST")") || content.contains(R"("code":"ERR_BAD_RESPONSE")"));
 }
 
 }  // namespace

@@ -36,7 +36,7 @@ bool signs_header(const SignatureRule& rule, std::string_view name) {
 }  // namespace
 
 bool SignatureRule::signs_timestamp() const {
-    return std::ranges::count(payload, PayloadPart::Kind::timestamp, &PayloadPart::kind) > 0;
+    return std::ranges::contains(payload, PayloadPart::Kind::timestamp, &PayloadPart::kind);
 }
 
 const std::vector<SignatureRule>& signature_schemes() {
@@ -98,7 +98,7 @@ Result<std::vector<PayloadPart>, Error> parse_payload_template(std::string_view 
             parts.push_back({Kind::literal, std::string(base::take_while(text, [](char c) { return c != '{'; }))});
             continue;
         }
-        if (text.find('}') == std::string_view::npos) return Error{"a placeholder is missing its closing brace"};
+        if (!text.contains('}')) return Error{"a placeholder is missing its closing brace"};
         const auto name = base::take_until(text, '}');
         if (name == "body" || name == "timestamp") {
             parts.push_back({name == "body" ? Kind::body : Kind::timestamp, {}});

@@ -25,7 +25,7 @@ std::size_t find_substring(std::string_view text, std::string_view needle) {
 bool is_boundary(std::string_view text) {
     constexpr std::size_t max_length = 70;
     const auto allowed = [](char c) {
-        return base::is_alpha(c) || base::is_digit(c) || base::contains("'()+_,-./:=? ", {&c, 1});
+        return base::is_alpha(c) || base::is_digit(c) || std::string_view("'()+_,-./:=? ").contains(c);
     };
     return !text.empty() && text.size() <= max_length && text.back() != ' ' &&
            std::all_of(text.begin(), text.end(), allowed);

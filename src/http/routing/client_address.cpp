@@ -104,7 +104,7 @@ std::optional<std::string> parse_node_address(std::string_view node) {
         const auto rest = node.substr(end + 1);
         if (!rest.empty() && (rest.front() != ':' || !is_port(rest.substr(1)))) return std::nullopt;
         node = node.substr(1, end - 1);
-        if (node.find(':') == std::string_view::npos) return std::nullopt;
+        if (!node.contains(':')) return std::nullopt;
     } else if (std::count(node.begin(), node.end(), ':') == 1) {
         const auto colon = node.find(':');
         if (!is_port(node.substr(colon + 1))) return std::nullopt;
@@ -216,7 +216,7 @@ void append_forwarded(std::string& text, std::string_view address, std::string_v
     text += "for=";
     if (address.empty()) {
         text += "unknown";
-    } else if (address.find(':') != std::string_view::npos) {
+    } else if (address.contains(':')) {
         text.append("\"[").append(address).append("]\"");
     } else {
         append_value(text, address);

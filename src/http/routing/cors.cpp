@@ -59,13 +59,13 @@ Result<void, Error> validate_origin(std::string_view text) {
     if (std::any_of(text.begin(), text.end(), [](char c) { return c >= 'A' && c <= 'Z'; })) {
         return Error{"must be lower-case to match the origin that browsers send"};
     }
-    if (text.find('*') != std::string_view::npos) return Error{"contains a wildcard; list each origin in full"};
+    if (text.contains('*')) return Error{"contains a wildcard; list each origin in full"};
     const auto colon = text.find("://");
     if (colon == std::string_view::npos || !is_scheme(text.substr(0, colon))) {
         return Error{"is not a valid origin; use the form https://shop.example"};
     }
     const auto authority = text.substr(colon + 3);
-    if (authority.find('/') != std::string_view::npos) return Error{"must not have a path or a trailing slash"};
+    if (authority.contains('/')) return Error{"must not have a path or a trailing slash"};
     const auto host = leading_host(authority);
     if (host.empty()) return Error{"is not a valid origin; use the form https://shop.example"};
     const auto rest = authority.substr(host.size());
@@ -89,9 +89,7 @@ std::optional<std::string_view> preflight_method(const RequestHead& head) {
 
 std::optional<std::string> allowed_origin(const std::vector<std::string>& allowed, Credentials credentials,
                                           std::string_view origin) {
-    const auto is_listed = [&](std::string_view value) {
-        return std::find(allowed.begin(), allowed.end(), value) != allowed.end();
-    };
+    const auto is_listed = [&](std::string_view value) { return std::ranges::contains(allowed, value); };
     if (is_listed("*") && credentials == Credentials::omitted) return "*";
     if (origin != "*" && is_listed(origin)) return std::string(origin);
     return std::nullopt;

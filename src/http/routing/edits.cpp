@@ -31,8 +31,7 @@ std::optional<std::string> PrefixRewrite::apply(std::string_view target) const {
 bool PrefixRewrite::is_safe_path(std::string_view path) {
     if (path.find_first_of(".%\\") == std::string_view::npos) return true;
     const auto is_dot = [](const std::string& segment) { return segment == "." || segment == ".."; };
-    return path.find("/\\") == std::string_view::npos &&
-           std::ranges::none_of(lenient_segments(path, DotSegments::keep), is_dot);
+    return !path.contains("/\\") && std::ranges::none_of(lenient_segments(path, DotSegments::keep), is_dot);
 }
 
 }  // namespace oncegate::http

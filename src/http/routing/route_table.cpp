@@ -53,7 +53,7 @@ std::string_view take_segment(std::string_view& rest, bool& more) {
 
 /// Returns true if normalization cannot change `path`. This check lets most paths be matched without a copy.
 bool is_normalized(std::string_view path) {
-    return path.find('%') == std::string_view::npos && !base::contains(path, "//") && !base::contains(path, "/.");
+    return !path.contains('%') && !path.contains("//") && !path.contains("/.");
 }
 
 bool may_hide_separator(std::string_view path) { return path.find_first_of("%\\") != std::string_view::npos; }
@@ -108,8 +108,7 @@ bool is_placeholder(std::string_view segment) {
 /// Validates a literal segment of a route's path pattern. Rejects misplaced wildcards and segments such as ".." that
 /// could never match a normalized request path.
 Result<void, Error> validate_literal(std::string_view segment) {
-    if (segment.find('*') != std::string_view::npos)
-        return Error{"'*' is only allowed in a trailing /**; use {name} to match one segment"};
+    if (segment.contains('*')) return Error{"'*' is only allowed in a trailing /**; use {name} to match one segment"};
     if (segment == "." || segment == "..") return Error{"'.' and '..' segments are not allowed"};
     for (std::size_t i = 0; i < segment.size(); ++i) {
         const char c = segment[i];
@@ -155,7 +154,7 @@ std::optional<std::string_view> foreign_placeholder(std::string_view segment) {
         if (segment.find_first_of(":*?=<+") == std::string_view::npos && !segment.ends_with("...}"))
             return std::nullopt;
     } else if (segment.find_first_of(":$(") != 0 && segment.find_first_of("<>[]\\^|") == std::string_view::npos &&
-               segment.find(".:") == std::string_view::npos && segment.find("-:") == std::string_view::npos) {
+               !segment.contains(".:") && !segment.contains("-:")) {
         return std::nullopt;
     }
     // Flask and Django put the type before the name.
@@ -290,7 +289,7 @@ bool RouteMatch::matches_host(std::string_view name) const {
 }
 
 bool RouteMatch::matches_method(std::string_view method) const {
-    return methods.empty() || std::find(methods.begin(), methods.end(), method) != methods.end();
+    return methods.empty() || std::ranges::contains(methods, method);
 }
 
 bool RouteMatch::matches_headers(const Fields& fields) const {
@@ -351,7 +350,7 @@ RouteTable::RouteTable(std::vector<RouteMatch> routes)
     : methods_(common_methods.begin(), common_methods.end()), routes_(std::move(routes)), nodes_(1) {
     for (std::size_t index = 0; const auto& route : routes_) {
         for (const auto& method : route.methods) {
-            if (std::find(methods_.begin(), methods_.end(), method) == methods_.end()) methods_.push_back(method);
+            if (!std::ranges::contains(methods_, method)) methods_.push_back(method);
         }
         std::size_t node = 0;
         if (route.path) {
@@ -364,7 +363,7 @@ RouteTable::RouteTable(std::vector<RouteMatch> routes)
 std::size_t RouteTable::find_or_add_child(std::size_t parent, const std::string& segment) {
     auto& node = nodes_[parent];
     // A literal with an escape has several spellings: `%24export` also matches `$export`.
-    const bool is_wildcard = segment == any_segment || base::contains(segment, "%");
+    const bool is_wildcard = segment == any_segment || segment.contains("%");
     if (is_wildcard && !node.wildcard) node.wildcard = nodes_.size();
     const auto child = is_wildcard ? *node.wildcard : node.literals.try_emplace(segment, nodes_.size()).first->second;
     if (child == nodes_.size()) nodes_.emplace_back();

@@ -262,7 +262,7 @@ PathSegments lenient_segments(std::string_view path, DotSegments dots) {
 bool has_one_reading(std::string_view path, const Fields& fields) {
     if (!path.starts_with('/')) return true;
     const auto is_special = [](char c) { return c == '%' || c == '\\' || c == ';'; };
-    return std::ranges::none_of(path, is_special) && !base::contains(path, "//") && !base::contains(path, "/.") &&
+    return std::ranges::none_of(path, is_special) && !path.contains("//") && !path.contains("/.") &&
            !names_script(path) && !fields.contains(script_name);
 }
 
@@ -311,8 +311,8 @@ std::vector<std::string> method_overrides(const RequestHead& head, std::span<con
         while (!list.empty()) {
             std::string name(base::trim_ows(base::take_until(list, ',')));
             for (char& c : name) c = c >= 'a' && c <= 'z' ? static_cast<char>(c - 'a' + 'A') : c;
-            if (!base::is_token(name) || std::ranges::count(methods, name) > 0) continue;
-            if (std::ranges::count(known, name) > 0 || !std::exchange(has_unknown, true))
+            if (!base::is_token(name) || std::ranges::contains(methods, name)) continue;
+            if (std::ranges::contains(known, name) || !std::exchange(has_unknown, true))
                 methods.push_back(std::move(name));
         }
     };

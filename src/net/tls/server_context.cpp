@@ -104,8 +104,7 @@ Result<void, Error> configure(SSL_CTX* context, const TlsServerOptions& options)
 
 TlsServer::Contexts::Entry& TlsServer::Contexts::entry_for(std::vector<std::string> names, int key_type) {
     for (auto& entry : entries) {
-        const bool is_new_type =
-            std::find(entry.key_types.begin(), entry.key_types.end(), key_type) == entry.key_types.end();
+        const bool is_new_type = !std::ranges::contains(entry.key_types, key_type);
         if (is_new_type && !names.empty() && entry.names == names) return entry;
     }
     auto& entry = entries.emplace_back();

@@ -122,7 +122,7 @@ Task<SubrequestResult> ask_upstream(const RequestContext& request, http::Request
         auto response = co_await exchange(request, std::move(with_list));
         if (is_unavailable(response) || allows_origin(response->head, head)) co_return response;
         const auto allowed = base::to_lower(response->head.fields.combined(allowed_headers_field).value_or(""));
-        if (allowed.find("content-type") != std::string::npos) co_return response;  // The origin was refused.
+        if (allowed.contains("content-type")) co_return response;  // The origin was refused.
     }
     co_return co_await exchange(request, std::move(head));
 }

@@ -115,7 +115,7 @@ http::RequestHead authorization_request(const RequestContext& request, std::stri
 /// Returns how long to wait for a service that is restarting. A request that a policy covers waits this long for its
 /// own upstream, which is often the same server. Any other request fails at once.
 codec::Timeout restart_wait(const RequestContext& request) {
-    const bool is_covered = std::ranges::count(request.route.enforced_methods, request.head().method) > 0;
+    const bool is_covered = std::ranges::contains(request.route.enforced_methods, request.head().method);
     return is_covered ? request.upstream().timeouts.connect : codec::Timeout(0);
 }
 

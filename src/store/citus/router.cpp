@@ -58,7 +58,7 @@ class Router {
         if (!placement) return run_without_placement(self, std::move(call));
         if (placement != placement_) {
             std::erase_if(batchers_, [&](const auto& entry) {
-                return std::ranges::count(placement->nodes, entry.first.first) == 0;
+                return !std::ranges::contains(placement->nodes, entry.first.first);
             });
             placement_ = std::move(placement);
         }
@@ -188,7 +188,7 @@ class Router {
         for (std::size_t visited = 0, partition = last; visited < count && remaining > 0; ++visited) {
             last = partition = (partition + 1) % count;
             const auto& node = placement->nodes[partition];
-            if (node->access() == NodeAccess::unavailable || std::ranges::count(failed, node.get()) > 0) continue;
+            if (node->access() == NodeAccess::unavailable || std::ranges::contains(failed, node.get())) continue;
             command.partition = partition;
             command.limit = std::is_same_v<C, Reap> ? std::min(remaining, max_partition_reap) : remaining;
             auto running = self->send(node, command);

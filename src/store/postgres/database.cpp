@@ -159,7 +159,7 @@ SELECT string_agg(statement, '; ') FROM (
 
 AccessError to_access_error(const std::string& message) {
     if (!is_permanent_connection_error(message)) return {AccessError::Kind::unavailable, message};
-    const bool lacks_password = base::contains(message, pg_message(PQnoPasswordSupplied));
+    const bool lacks_password = message.contains(pg_message(PQnoPasswordSupplied));
     return {lacks_password ? AccessError::Kind::no_password : AccessError::Kind::refused, message};
 }
 

@@ -63,7 +63,7 @@ Task<StoreResult<std::size_t>> delete_locks(QueryRunner& database, std::span<con
     if (!running) co_return running.error();
     std::vector<RecordId> entities;
     for (std::size_t index = 0; index < rows.size(); ++index) {
-        if (std::ranges::count(*running, holders[index]) == 0) entities.push_back(rows[index].id);
+        if (!std::ranges::contains(*running, holders[index])) entities.push_back(rows[index].id);
     }
     if (entities.empty()) co_return rows.size();
     auto transaction = repeatable_transaction();

@@ -123,7 +123,7 @@ class EntityLocker {
             auto& lock = locks_[position];
             if (!running) {
                 lock.result = running.error();
-            } else if (std::ranges::count(*running, *lock.other_holder, masked_id) > 0) {
+            } else if (std::ranges::contains(*running, *lock.other_holder, masked_id)) {
                 lock.result = Status::busy;
             }
         }

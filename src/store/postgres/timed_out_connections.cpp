@@ -56,7 +56,7 @@ auto TimedOutConnections::start_check(const PgConnection& connection, TimePoint 
 void TimedOutConnections::finish_check(const ProcessIds& checked, const std::optional<ProcessIds>& running) {
     // Another connection can time out during the check, and a session on another server can have the same ID.
     const auto is_in = [](const ProcessIds& sessions, const Entry& entry) {
-        return entry.session == Session::unchecked && std::ranges::count(sessions, entry.connection.process_id()) > 0;
+        return entry.session == Session::unchecked && std::ranges::contains(sessions, entry.connection.process_id());
     };
     if (running)
         std::erase_if(entries_, [&](const Entry& entry) { return is_in(checked, entry) && !is_in(*running, entry); });
@@ -75,7 +75,7 @@ StoreError TimedOutConnections::stall_error() const {
     std::string detail = "too many timed-out queries have received no reply";
     if (std::ranges::count(entries_, Session::running, &Entry::session) >= std::ptrdiff_t{max_stalled}) {
         detail = "too many timed-out queries are still running on the database";
-    } else if (std::ranges::count(entries_, Session::unknown, &Entry::session) > 0) {
+    } else if (std::ranges::contains(entries_, Session::unknown, &Entry::session)) {
         detail +=
             ", and this instance cannot check whether they are still running; if this persists while other clients "
             "can write, restart this instance";

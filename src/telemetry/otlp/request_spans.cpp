@@ -81,7 +81,7 @@ class SpanEncoder {
 using Kind = SpanEncoder::Kind;
 
 /// Nonstandard methods are reported as `_OTHER`, so that clients cannot create an unlimited number of span names.
-bool is_standard_method(std::string_view method) { return std::ranges::count(http::common_methods, method) > 0; }
+bool is_standard_method(std::string_view method) { return std::ranges::contains(http::common_methods, method); }
 
 std::string_view span_name(std::string_view method) { return is_standard_method(method) ? method : "HTTP"; }
 

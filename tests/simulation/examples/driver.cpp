@@ -128,9 +128,9 @@ void check_received(std::size_t count, Where where) {
     expect_at(where, received == count, fmt::format("the upstream received {} requests, not {}", received, count));
 }
 
-bool has_logged(std::string_view text) { return base::contains(state().log, text); }
+bool has_logged(std::string_view text) { return state().log.contains(text); }
 
-bool lists(std::string_view text) { return base::contains(list_records(), text); }
+bool lists(std::string_view text) { return list_records().contains(text); }
 
 std::string first_record_path() {
     const auto id = json_member(list_records(), "id");
@@ -144,7 +144,7 @@ int metric(std::string_view name, std::string_view label) {
         const auto page = ask_admin(*instance, "GET /metrics", {}).body;
         for (std::string_view rest = page; !rest.empty();) {
             const auto line = base::take_until(rest, '\n');
-            if (base::contains(line, route) && base::contains(line, name) && base::contains(line, label))
+            if (line.contains(route) && line.contains(name) && line.contains(label))
                 sum += std::stoi(std::string(line.substr(line.rfind(' '))));
         }
     }

@@ -140,7 +140,7 @@ void compared_values() {
 
     begin({});
     retry_with({"POST /pay?sig=a"}, {"POST /pay?sig=b"}, "key-reused");
-    check(base::contains(send({.line = "POST /pay?sig=a", .body = "[]"}, "key-reused").body, "whose body differs"));
+    check(send({.line = "POST /pay?sig=a", .body = "[]"}, "key-reused").body.contains("whose body differs"));
     // A key that also occurs in the body belongs to its caller, and still finds a record of the same key without it.
     retry_with(with("Authorization: a"), with("Authorization: b"), refused, true);
     send({.fields = "Authorization: a", .body = state().key}, "key-reused");

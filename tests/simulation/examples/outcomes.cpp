@@ -257,7 +257,7 @@ void replaced_stream() {
         state().instance = instances[0];
         send({}, is_replaced ? "202 replayed" : "201 replayed");
         // The stream must not have ended for another reason.
-        check(base::contains(admin("GET /v1/requests").body, "another one was recorded") == is_replaced);
+        check(admin("GET /v1/requests").body.contains("another one was recorded") == is_replaced);
     }
 }
 

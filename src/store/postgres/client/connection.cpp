@@ -70,7 +70,7 @@ StoreError connect_error(const PGconn* handle) {
         message.erase(start, message.find('\n', start + 1) - start);
     auto error = not_applied(StoreError::Kind::unreachable, pg_message(message.c_str()));
     // PgBouncer has no SQLSTATE for its own limit.
-    error.lacks_slots = base::contains(message, ":  53300") || base::contains(message, "no more connections allowed");
+    error.lacks_slots = message.contains(":  53300") || message.contains("no more connections allowed");
     if (error.lacks_slots) error.detail += connection_limit_hint;
     return error;
 }
@@ -232,7 +232,7 @@ bool PgConnection::send_query(const PgQuery& query, Sent::Kind kind) {
     const auto count = static_cast<int>(query.parameters.size());
     auto* handle = handle_.get();
     const StatementKey key(query.statement, query.partition);
-    if (!has_full_protocol_ || std::ranges::count(preparing_, key) > 0) {
+    if (!has_full_protocol_ || std::ranges::contains(preparing_, key)) {
         sent_.push_back({kind});
         return PQsendQueryParams(handle, sql_text(query.statement).c_str(), count, types.data(), values.data(),
                                  lengths.data(), formats.data(), 1) == 1;

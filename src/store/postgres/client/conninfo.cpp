@@ -59,8 +59,7 @@ constexpr std::array<std::pair<const char*, const char*>, 5> defaults{{{"target_
 /// Removes the part of `url` that libpq quotes at the end of a parse error, because it can contain the password. The
 /// name of an unknown parameter is kept unless it could be the remainder of an unescaped password.
 std::string redact_parse_error(const std::string& message, const std::string& url) {
-    const bool is_safe =
-        message.starts_with("invalid URI query parameter") && url.find("password=") == std::string::npos;
+    const bool is_safe = message.starts_with("invalid URI query parameter") && !url.contains("password=");
     const auto line = message.substr(0, message.find('\n'));
     return is_safe ? line : line.substr(0, line.find(": \""));
 }

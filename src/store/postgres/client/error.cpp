@@ -10,11 +10,6 @@
 namespace oncegate::store {
 namespace {
 
-template <std::size_t size>
-bool is_one_of(std::string_view sqlstate, const std::array<std::string_view, size>& states) {
-    return std::find(states.begin(), states.end(), sqlstate) != states.end();
-}
-
 // The SQLSTATE codes are listed in Appendix A of the PostgreSQL manual.
 constexpr std::array<std::string_view, 2> conflict_states = {"40001", "40P01"};
 constexpr std::array<std::string_view, 2> prepared_statement_states = {"26000", "42P05"};
@@ -35,16 +30,19 @@ bool is_data_error(std::string_view sqlstate) {
 }  // namespace
 
 bool is_statement_unusable(const PgError& error) {
-    return is_one_of(error.sqlstate, prepared_statement_states) || error.is_statement_outdated;
+    return std::ranges::contains(prepared_statement_states, error.sqlstate) || error.is_statement_outdated;
 }
 
-bool reports_missing_object(const PgError& error) { return is_one_of(error.sqlstate, missing_object_states); }
+bool reports_missing_object(const PgError& error) {
+    return std::ranges::contains(missing_object_states, error.sqlstate);
+}
 
 RecoveryAction recovery_action(const PgError& error) {
     const std::string_view sqlstate = error.sqlstate;
     if (error.maybe_committed) return RecoveryAction::fail;  // The coordinator is usable; only a worker failed.
-    if (is_one_of(sqlstate, conflict_states) || is_statement_unusable(error)) return RecoveryAction::retry;
-    if (is_one_of(sqlstate, unavailable_states) || sqlstate.starts_with("08")) return RecoveryAction::reconnect;
+    if (std::ranges::contains(conflict_states, sqlstate) || is_statement_unusable(error)) return RecoveryAction::retry;
+    if (std::ranges::contains(unavailable_states, sqlstate) || sqlstate.starts_with("08"))
+        return RecoveryAction::reconnect;
     if (is_data_error(sqlstate)) return RecoveryAction::run_individually;
     if (sqlstate == "55P03") return RecoveryAction::find_locked;
     return RecoveryAction::fail;
@@ -63,7 +61,7 @@ bool is_permanent_connection_error(std::string_view message) {
         if (character == '"') is_quoted = !is_quoted;
         if (!is_quoted) unquoted.push_back(character);
     }
-    return std::ranges::any_of(signs, [&](auto sign) { return unquoted.find(sign) != std::string::npos; });
+    return std::ranges::any_of(signs, [&](auto sign) { return unquoted.contains(sign); });
 }
 
 StoreError to_store_error(const PgError& error) {
@@ -73,8 +71,8 @@ StoreError to_store_error(const PgError& error) {
     result.detail = error.message;
     if (!error.sqlstate.empty()) result.detail += fmt::format(" (SQLSTATE {})", error.sqlstate);
     if (error.sqlstate == "42501") result.detail += privileges_hint;
-    const bool is_incompatible =
-        reports_missing_object(error) || (is_one_of(error.sqlstate, format_states) && !error.is_statement_outdated);
+    const bool is_incompatible = reports_missing_object(error) ||
+                                 (std::ranges::contains(format_states, error.sqlstate) && !error.is_statement_outdated);
     // If a partition lacks a table, its name selects the view in the main schema, and a write fails with 55000.
     const bool is_incomplete = is_incompatible || error.sqlstate == "55000";
     if (error.in_partition && error.sqlstate != "OG002" && is_incomplete) {
@@ -88,7 +86,7 @@ StoreError to_store_error(const PgError& error) {
     } else if (action == RecoveryAction::find_locked || action == RecoveryAction::retry) {
         // A conflict with another session is not an outage, however often it recurs.
         result.kind = StoreError::Kind::locked;
-    } else if (is_one_of(error.sqlstate, timeout_states)) {
+    } else if (std::ranges::contains(timeout_states, error.sqlstate)) {
         result.kind = StoreError::Kind::timeout;
     } else if (is_data_error(error.sqlstate)) {
         result.kind = StoreError::Kind::rejected;
