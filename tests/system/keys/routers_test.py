@@ -150,7 +150,7 @@ class Routers(SystemCase):
 
     def start_proxies(self):
         applications = {name: NodeServer("routers.mjs", name)
-                        for name in ("express", "fastify", "lenient-fastify", "url")}
+                        for name in ("express", "fastify", "semicolon-fastify", "lenient-fastify", "url")}
         if self.is_long:
             applications |= {"django": Gunicorn("routers:django_app"), "flask": Gunicorn("routers:flask_app"),
                              "go": GoServer(self.directory, "routers.go")}

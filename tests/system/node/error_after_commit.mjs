@@ -9,7 +9,7 @@ import axios from 'axios';
 import compression from 'compression';
 import express from 'express';
 import { rateLimit } from 'express-rate-limit';
-import Fastify from 'fastify5';
+import Fastify from 'fastify';
 import createError from 'http-errors';
 import Stripe from 'stripe';
 

@@ -28,13 +28,4 @@ process.on("SIGTERM", () => {
   server.close();
   for (const session of sessions) session.close();
 });
-
-// After session.close(), the Node.js 18 of Debian 12 does not send the end of a running response. The manual does not
-// recommend these steps, because session.goaway() can cause a second execution if it is called from a timer.
-if (process.version.startsWith("v18.")) {
-  process.prependListener("SIGTERM", () => {
-    for (const session of sessions) if (!session.destroyed) session.goaway();
-    sessions.clear();
-  });
-}
 server.listen(Number(port), host);

@@ -1,9 +1,10 @@
 // Usage: node http2_paused_shutdown.mjs PORT CERTIFICATE KEY METHOD
 // Serves HTTP/2 and HTTP/1.1 over TLS, and appends the key of each request to the file $LEDGER. On SIGTERM, a timer
-// closes the server and calls METHOD (goaway or close) on each session. The timer first suspends the process until
+// stops listening and calls METHOD (goaway or close) on each session. The timer first suspends the process until
 // SIGCONT, so that a test can make a request arrive at exactly that moment.
 import { appendFileSync, readFileSync } from "node:fs";
 import { createSecureServer } from "node:http2";
+import { Server } from "node:net";
 
 const [port, certificate, key, method] = process.argv.slice(2);
 
@@ -22,7 +23,9 @@ server.on("session", (session) => {
 });
 process.on("SIGTERM", () => setTimeout(() => {
   process.kill(process.pid, "SIGSTOP");
-  server.close();
+  // server.close() would also call session.close(), whatever METHOD is.
+  Server.prototype.close.call(server);
+  server.closeIdleConnections();
   for (const session of sessions) if (!session.destroyed) session[method]();
 }, 1));
 server.listen(Number(port), "127.0.0.1");

@@ -6,7 +6,8 @@ import Fastify from 'fastify';
 
 let executions = 0;
 const app = express();
-const fastify = Fastify({ caseSensitive: false, ignoreTrailingSlash: true, ignoreDuplicateSlashes: true });
+const fastify = Fastify({ routerOptions: {
+  caseSensitive: false, ignoreTrailingSlash: true, ignoreDuplicateSlashes: true, useSemicolonDelimiter: true } });
 for (const path of ['/v1/payments', '/v1/orders/:id', '/v1/orders/:id/refunds', '/in/:sender']) {
   app.all(`${path}{.:format}`, (request, response) => response.status(201).json({ execution: ++executions }));
   fastify.all(path, (request, reply) => reply.code(201).send({ execution: ++executions }));

@@ -30,8 +30,8 @@ function withExpress() {
   return app;
 }
 
-async function withFastify(options) {
-  const app = Fastify(options);
+async function withFastify(routerOptions) {
+  const app = Fastify({ routerOptions });
   app.addContentTypeParser('*', { parseAs: 'buffer' }, (request, body, done) => done(null, body));
   for (const [method, url, name] of endpoints)
     app.route({ method, url, handler: (request, reply) => reply.header('X-Handler', name).send() });
@@ -57,8 +57,10 @@ function withUrl() {
 const routers = {
   express: withExpress,
   fastify: () => withFastify({}),
-  'lenient-fastify': () =>
-    withFastify({ caseSensitive: false, ignoreTrailingSlash: true, ignoreDuplicateSlashes: true }),
+  // This option is the default of Fastify 4.
+  'semicolon-fastify': () => withFastify({ useSemicolonDelimiter: true }),
+  'lenient-fastify': () => withFastify(
+    { caseSensitive: false, ignoreTrailingSlash: true, ignoreDuplicateSlashes: true, useSemicolonDelimiter: true }),
   url: withUrl,
 };
 const server = createServer(await routers[process.argv[2]]());

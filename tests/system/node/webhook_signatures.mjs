@@ -35,7 +35,10 @@ const schemes = {
       "svix-timestamp": String(timestamp),
       "svix-signature": new Svix(secret).sign(id, new Date(timestamp * 1000), body),
     }),
-    verify: ({ secret, headers, body }) => Boolean(new Svix(secret).verify(body, headers)),
+    verify({ secret, headers, body }) {
+      new Svix(secret).verify(body, headers); // It returns nothing, and throws if it rejects the message.
+      return true;
+    },
   },
   paddle: {
     // Paddle's library cannot sign.

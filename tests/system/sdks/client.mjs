@@ -1,7 +1,6 @@
 // Calls an API with a published SDK through a gateway that loses the first response, and prints the attempts as JSON.
 // Usage: node client.mjs PROXY_PORT CERTIFICATE PRIVATE_KEY SDK [KEY]
 // With KEY, the application supplies the key and calls twice. Without it, the SDK creates a key and retries by itself.
-import { webcrypto } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import http from 'node:http';
@@ -9,7 +8,6 @@ import https from 'node:https';
 import { syncBuiltinESMExports } from 'node:module';
 import tls from 'node:tls';
 
-globalThis.crypto ??= webcrypto; // Node.js 18 lacks this global.
 const [proxyPort, certificate, privateKey, name, key] = process.argv.slice(2);
 const amount = { value: '10.00', currency: 'EUR' };
 
