@@ -9,7 +9,7 @@ const dataAdapter = new RedisAdapter({ connectionConfig: { url: `redis://127.0.0
 const app = express();
 app.use(express.json({ verify: saveRawBody }));
 app.use(idempotency({ dataAdapter }));
-app.post('*', async (request, response) => {
+app.post('/{*path}', async (request, response) => {
   const service = getSharedIdempotencyService();
   if (service.isHit(request)) return;
   try {

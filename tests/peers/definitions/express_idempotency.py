@@ -16,4 +16,4 @@ class Definition(NodeLayer):
             "the application reports the error as documented, which releases the key",
     }
     application = "express_idempotency.cjs"
-    npm = {"express": "4.22.3", "express-idempotency": "1.0.6", "express-idempotency-redis-adapter": "1.0.8"}
+    npm = {"express": "5.3.0", "express-idempotency": "1.0.6", "express-idempotency-redis-adapter": "1.0.8"}
