@@ -1,11 +1,10 @@
 // Apollo Server with the plugin in the manual, and Apollo Client with automatic persisted queries.
-import { createHash } from 'node:crypto';
-import core from '@apollo/client/core/core.cjs';
-import { createPersistedQueryLink } from '@apollo/client/link/persisted-queries/persisted-queries.cjs';
+import { hash } from 'node:crypto';
+import { ApolloClient, HttpLink, InMemoryCache, gql } from '@apollo/client';
+import { PersistedQueryLink } from '@apollo/client/link/persisted-queries';
 import { ApolloServer } from '@apollo/server';
 import { startStandaloneServer } from '@apollo/server/standalone';
 
-const { ApolloClient, HttpLink, InMemoryCache, gql } = core;
 let payments = 0;
 const typeDefs = 'type Query { name: String } type Mutation { pay(amount: Int): Int }';
 const resolvers = { Mutation: { pay: () => ++payments } };
@@ -20,9 +19,8 @@ export async function server(recipe) {
 
 // Sends a mutation, and returns the number of the payment.
 export async function pay(uri, key, amount) {
-  const sha256 = (text) => createHash('sha256').update(text).digest('hex');
   const http = new HttpLink({ uri, headers: { 'Idempotency-Key': key } });
-  const link = createPersistedQueryLink({ sha256 }).concat(http);
+  const link = new PersistedQueryLink({ sha256: (text) => hash('sha256', text) }).concat(http);
   const mutation = gql(`mutation { pay(amount: ${amount}) }`);
   return (await new ApolloClient({ link, cache: new InMemoryCache() }).mutate({ mutation })).data.pay;
 }

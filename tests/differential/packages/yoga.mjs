@@ -1,7 +1,8 @@
 // GraphQL Yoga on every path, and the graphql-sse client.
 import http from 'node:http';
+import { GraphQLError } from 'graphql';
 import { createClient } from 'graphql-sse';
-import { createGraphQLError, createSchema, createYoga, Repeater } from 'graphql-yoga';
+import { createSchema, createYoga, Repeater } from 'graphql-yoga';
 
 const stream = (subscribe) => ({ subscribe, resolve: (value) => value });
 const schema = createSchema({
@@ -13,7 +14,7 @@ const schema = createSchema({
     Subscription: {
       pages: stream(async function* () { for (const letter of 'abc') yield letter.repeat(30_000); }),
       endless: stream(() => new Repeater((push, stop) => push(1).then(() => stop))),
-      failing: stream(async function* () { yield 1; throw createGraphQLError('overloaded'); }),
+      failing: stream(async function* () { yield 1; throw new GraphQLError('overloaded'); }),
     },
   },
 });
