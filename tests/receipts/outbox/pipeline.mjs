@@ -1,14 +1,15 @@
 // Moves events from a PostgreSQL outbox through NATS JetStream to an HTTP consumer, at least once.
 // The argument selects the process's role.
 import { setTimeout } from 'node:timers/promises';
-import { AckPolicy, StorageType, connect, nanos } from 'nats';
+import { AckPolicy, StorageType, jetstream, jetstreamManager } from '@nats-io/jetstream';
+import { connect, nanos } from '@nats-io/transport-node';
 import pg from 'pg';
 
 const { API_TOKEN, DATABASE_URL, NATS_URL, PAYMENTS_URL } = process.env;
 const database = new pg.Pool({ connectionString: DATABASE_URL }).on('error', console.error);
 const nats = await connect(
   { servers: NATS_URL, waitOnFirstConnect: true, maxReconnectAttempts: -1, reconnectTimeWait: 200 });
-const jetstream = nats.jetstream({ timeout: 2000 });
+const streams = jetstream(nats, { timeout: 2000 });
 
 async function repeat(step) {
   for (;;) {
@@ -30,7 +31,7 @@ async function deliver(message) {
 
 const roles = {
   async create() {
-    const manager = await nats.jetstreamManager();
+    const manager = await jetstreamManager(nats);
     await manager.streams.add({ name: 'orders', subjects: ['orders'], storage: StorageType.File });
     await manager.consumers.add('orders',
       { durable_name: 'payments', ack_policy: AckPolicy.Explicit, ack_wait: nanos(3000) });
@@ -45,13 +46,14 @@ const roles = {
   // The messages have no Nats-Msg-Id, so that JetStream does not remove the duplicates.
   publisher: () => repeat(async () => {
     const { rows } = await database.query('SELECT * FROM outbox ORDER BY position LIMIT 50');
-    for (const row of rows) await jetstream.publish('orders', row.id);
+    for (const row of rows) await streams.publish('orders', row.id);
     await database.query('DELETE FROM outbox WHERE position = ANY($1)', [rows.map((row) => row.position)]);
   }),
 
   subscriber: () => repeat(async () => {
+    const consumer = await streams.consumers.get('orders', 'payments');
     const deliveries = [];
-    for await (const message of jetstream.fetch('orders', 'payments', { batch: 16, expires: 1000 })) {
+    for await (const message of await consumer.fetch({ max_messages: 16, expires: 1000 })) {
       deliveries.push(deliver(message).catch(console.error));
     }
     await Promise.all(deliveries);
@@ -59,7 +61,7 @@ const roles = {
 
   // Waits until every message is acknowledged, and prints the numbers of messages and deliveries.
   async drain() {
-    const manager = await nats.jetstreamManager();
+    const manager = await jetstreamManager(nats);
     let info;
     do {
       await setTimeout(200);
