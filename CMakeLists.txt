@@ -65,6 +65,8 @@ target_compile_options(oncegate_options INTERFACE
     $<$<CXX_COMPILER_ID:GNU>:-Wno-mismatched-new-delete;-Wno-null-dereference;-Wno-maybe-uninitialized>
     # Unlike GCC, Clang includes sign conversions in -Wconversion for C++.
     $<$<CXX_COMPILER_ID:Clang>:-Wno-sign-conversion>
+    # Clang reports Beast's std::aligned_storage, Catch2's __COUNTER__, and an override that older Beast versions lack.
+    $<$<CXX_COMPILER_ID:Clang>:-Wno-deprecated-declarations;-Wno-c2y-extensions;-Wno-unnecessary-virtual-specifier>
     # The libraries add -pthread, and a precompiled header is only usable if it was built with the same flag.
     -pthread
     # Avoids one jump in each call to a shared library.
