@@ -85,6 +85,9 @@ target_compile_definitions(oncegate_options INTERFACE
     BOOST_ASIO_DISABLE_AWAITABLE_FRAME_RECYCLING
     # Handlers come from operator new instead of aligned_alloc, which is much slower in glibc.
     BOOST_ASIO_DISABLE_STD_ALIGNED_ALLOC BOOST_ASIO_DISABLE_BOOST_ALIGN
+    # conda-forge's GCC is configured for an old glibc. Without this macro, its condition variables wait by the wall
+    # clock, and the access log stops when that clock is set back.
+    _GLIBCXX_USE_PTHREAD_COND_CLOCKWAIT=1
     # Clang 22 rejects a format string in the headers of fmt 10.1. The build with GCC still checks each format string.
     $<$<CXX_COMPILER_ID:Clang>:FMT_CONSTEVAL=>)
 if(ONCEGATE_SANITIZE)

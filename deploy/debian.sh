@@ -254,7 +254,7 @@ included_packages() {
 # Prints the version of GCC whose C++ runtime accompanies the program $1 (see src/runtime.cmake), if there is one.
 bundled_runtime_version() {
     local library
-    library=$(dirname "$1")/../lib/oncegate/libstdc++.so.6
+    library=$(dirname "$1")/../lib/oncegate/gcc/libstdc++.so.6
     if [ -e "$library" ]; then readelf -p .comment "$library" | sed -n 's/.*GCC: (.*) //p' | sort -V | tail -n 1; fi
 }
 

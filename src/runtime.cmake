@@ -1,7 +1,9 @@
-# If the compiler is not the system's own, its C++ runtime is newer than the system's. The programs then load a copy from
-# lib/oncegate, in the build folder and after installation. Static linking is no alternative, because yaml-cpp and other
-# shared libraries would load a second runtime into the process.
-set(runtime_folder lib/oncegate)
+# If the compiler is not the system's own, its C++ runtime is newer than the system's. The programs then load a copy, in
+# the build folder and after installation. Static linking is no alternative, because yaml-cpp and other shared libraries
+# would load a second runtime into the process.
+
+# One level higher, CPack would take the libraries for public ones and run ldconfig.
+set(runtime_folder lib/oncegate/gcc)
 
 function(copy_runtime_library link_name run_name)
   execute_process(COMMAND ${CMAKE_CXX_COMPILER} ${compiler_arguments} -print-file-name=${link_name}

@@ -132,7 +132,7 @@ class Package(unittest.TestCase):
         self.assertEqual([line for line in listing if line[0][5] == "w" or line[0][8] == "w"], [])
         files = {line[5].removeprefix(".") for line in listing if line[0][0] == "-"}
         documents = {path for path in files if path.startswith("/usr/share/doc/oncegate/")}
-        runtime = {f"/usr/lib/oncegate/{name}" for name in ("libstdc++.so.6", "libgcc_s.so.1")}
+        runtime = {f"/usr/lib/oncegate/gcc/{name}" for name in ("libstdc++.so.6", "libgcc_s.so.1")}
         self.assertEqual(files - documents - runtime, {"/usr/bin/oncegate", "/usr/lib/systemd/system/oncegate.service",
                                                        "/etc/oncegate/oncegate.yaml", "/usr/share/man/man1/oncegate.1.gz"})
 
