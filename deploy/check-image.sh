@@ -29,6 +29,8 @@ make_base() {
     local root container
     root=$(mktemp -d)
     debootstrap --variant=minbase trixie "$root" >/dev/null
+    # A network that inspects TLS needs the host's additional CAs for the download from conda-forge.
+    cp -R --parents /usr/local/share/ca-certificates "$root"
     container=$(buildah from scratch)
     buildah add -q "$container" "$root" / >/dev/null
     buildah commit -q "$container" "$base" >/dev/null
@@ -131,7 +133,7 @@ fi
 if [ $# -gt 0 ]; then usage; [ "$1" = --help ] || [ "$1" = -h ]; exit; fi
 [ "$(id -u)" = 0 ] || fail "run this script as root; it creates images and mounts file systems"
 
-install_missing binutils buildah crun debootstrap curl iproute2 util-linux
+install_missing binutils buildah ca-certificates crun debootstrap curl iproute2 util-linux
 make_base
 make_micromamba
 build

@@ -172,10 +172,12 @@ has_version() {
 
 # Installs conda-forge's package $2, such as cmake=4.4, in the new folder $1. Further arguments go to micromamba.
 install_from_conda_forge() {
-    say "Installing $2 from conda-forge"
+    local output
+    say "Installing from conda-forge: ${*:2}"
     rm -rf "$1"
-    micromamba create -y -q -p "$1" --override-channels -c conda-forge "${@:2}" </dev/null ||
-        fail "micromamba could not install $2."
+    # The option --quiet would also hide the cause of a failure.
+    output=$(micromamba create -y -p "$1" --override-channels -c conda-forge "${@:2}" </dev/null 2>&1) ||
+        fail "micromamba failed:"$'\n'"$(tail -n 20 <<<"$output")"
 }
 
 # Makes sure that the program $1 has at least the version $2. If it does not, installs conda-forge's package $3 and puts

@@ -136,7 +136,10 @@ class Container(unittest.TestCase):
 
     @classmethod
     def import_base_image(cls):
-        cls.podman.run(f"debootstrap --variant=minbase trixie base && tar -C base -c . | docker import - {BASE}",
+        # A network that inspects TLS needs the host's additional CAs for the download from conda-forge.
+        cls.podman.run("debootstrap --variant=minbase trixie base && "
+                       "cp -R --parents /usr/local/share/ca-certificates base && "
+                       f"tar -C base -c . | docker import - {BASE}",
                        seconds=BUILD_SECONDS, host_network=True)
         cls.podman.run('install -D "$(command -v micromamba)" tool/usr/bin/micromamba && '
                        f"tar -C tool -c . | docker import - {MICROMAMBA}")

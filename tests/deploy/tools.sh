@@ -25,11 +25,9 @@ install_deploy_tools() {
     if [ "$(cat "$root/installed" 2>/dev/null)" != "${deploy_tools[*]} ${deploy_tool_packages[*]}" ]; then
         command -v micromamba >/dev/null || fail "the full test suite needs these programs on PATH:$missing." \
             "Install them, or install micromamba so that this script can download them from conda-forge."
-        say "Installing ${deploy_tools[*]} into build/tools"
         rm -rf "${root:?}"/{installed,env,bin}
         mkdir -p "$root/bin"
-        micromamba create -y -q -p "$root/env" --override-channels -c conda-forge "${deploy_tool_packages[@]}" \
-            </dev/null || fail "micromamba could not install ${deploy_tool_packages[*]}."
+        install_from_conda_forge "$root/env" "${deploy_tool_packages[@]}"
         # env/bin also contains dependencies, which must not take precedence over the system's programs.
         for tool in "${deploy_tools[@]}"; do
             [ -x "$root/env/bin/$tool" ] || fail "the conda-forge packages do not contain $tool."
