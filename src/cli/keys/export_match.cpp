@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <boost/algorithm/string/erase.hpp>
 #include <string_view>
 #include <unordered_set>
 
@@ -40,13 +39,16 @@ std::string likely_match(const ListedRecord& record) {
 }
 
 /// Returns the same text for values that a column type or a spreadsheet may have turned into each other, such as "007",
-/// "7.00" and "7 ". It ignores case, punctuation, spaces, leading zeros and a fraction of zero.
+/// "7.00" and "7 ". It ignores case, punctuation, spaces, leading zeros, a fraction of zero and non-ASCII characters.
 std::string loose_form(std::string_view value) {
-    std::string text(value);
-    boost::algorithm::erase_all(text, "\xC2\xA0");  // no-break space
+    std::string text;
+    for (; !value.empty(); value.remove_prefix(1)) {
+        // Unicode can write an accented letter as an ASCII letter and a mark, which starts with one of these bytes.
+        const bool has_accent = value.size() > 1 && (value[1] == '\xCC' || value[1] == '\xCD');
+        if (static_cast<unsigned char>(value.front()) < 0x80 && !has_accent) text += value.front();
+    }
     if (const auto last = text.find_last_not_of("0 "); last != text.npos && text[last] == '.') text.resize(last);
-    std::erase_if(
-        text, [](char c) { return static_cast<unsigned char>(c) < 0x80 && !base::is_alpha(c) && !base::is_digit(c); });
+    std::erase_if(text, [](char c) { return !base::is_alpha(c) && !base::is_digit(c); });
     return base::to_lower(text.erase(0, text.find_first_not_of('0')));
 }
 

@@ -8,6 +8,7 @@ import shlex
 import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from unicodedata import normalize
 
 import pytest
 
@@ -169,6 +170,21 @@ class Resolution(ExportCase):
         self.assertIn("Blocked records without a line: 1.", result.stdout)
         self.assertNotIn("keys release", result.stdout + result.stderr)
         self.assertEqual(len(self.blocked()), len(spellings) + 1)
+
+    def test_a_label_whose_characters_the_service_has_converted_is_not_released(self):
+        spellings = {"café-1": normalize("NFD", "café-1"), normalize("NFD", "Việt-2"): "Việt-2",
+                     "주문-3": normalize("NFD", "주문-3"), "Ärger-4": "ärger-4", "Łódź-5": "??d?-5",
+                     "müller-6": "müller-6".encode().decode("latin-1")}
+        for number, order in enumerate(spellings):
+            self.block(f"k{number}", order)
+        self.block("equal", "café-7")
+        self.block("unlisted", "café-8")
+        self.export(*map(line, [*spellings.values(), "café-7"]))
+        result = self.resolve()
+        self.assertEqual((result.returncode, result.stdout.count("another spelling")), (1, len(spellings)), result)
+        self.assertIn("1 of 1 record resolved", result.stdout)
+        self.assertIn("Blocked records without a line: 1.", result.stdout)
+        self.assertNotIn("keys release", result.stdout + result.stderr)
 
     def test_no_release_is_offered_while_it_could_select_a_request_that_is_in_flight(self):
         self.block("a")
