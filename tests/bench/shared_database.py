@@ -33,6 +33,7 @@ CLIENTS = 32
 TTL_SECONDS = 10
 RETENTION_SECONDS = TTL_SECONDS + 10  # A record is removed after its TTL and the shortest grace period.
 WINDOW_SECONDS = 10
+AUTOVACUUM_SECONDS = 60  # The default of autovacuum_naptime.
 ROUND_TRIP_MS = 2.4
 STANDBY_MS = 2
 MODERATE_RATE = 500
@@ -118,10 +119,13 @@ def summarize_window(load, samples):
     first, previous, last = samples[0], samples[-2], samples[-1]
     change = {name: last[name] - previous[name] for name in last}
     keys, stored = max(1, change["created"]), max(1, last["created"] - last["removed"])
+    # No record has expired in the first window, so it shows the size of one.
+    capacity = (last["size"] - first["size"]) * samples[1]["created"] / max(1, samples[1]["size"] - first["size"])
     return {"rate": (load["requests"] - load["refused"]) / load["seconds"], "p50": load["p50_us"] / 1000,
             "p99": load["p99_us"] / 1000, "errors": load["failed"] + load["refused"] + change["store errors"],
             "backlog s": max(0, last["time"] - RETENTION_SECONDS - creation_time(samples, last["removed"])),
             "MB": last["size"] / 1e6, "bytes/key": (last["size"] - first["size"]) / stored,
+            "size s": last["time"] - creation_time(samples, max(0, last["created"] - capacity)),
             "WAL/key": change["wal"] / keys, "proxy us": change["proxy"] * 1e6 / keys,
             "database us": change["store"] * 1e6 / keys}
 
@@ -151,14 +155,16 @@ def expiry(options):
         before, after = load_while_records_expire(binary, options.minutes or 6, holds_snapshot=False)
         third = len(before + after) // 3
         steady = after[-2 * third:]
-        sizes = [median(part[-1:], "MB") for part in (after[:-2 * third], after[:-third], after)]
+        parts = after[:-2 * third], after[-2 * third:-third], after[-third:]
         yield [Figure("p99 before expiry, ms", median(before, "p99")),
                Figure("p99 during expiry, ms", median(after, "p99")),
-               Figure("p99 during expiry in the worst 10 s, ms", max((w["p99"] for w in after), default=math.nan)),
+               Figure("p99 during expiry in the worst 10 s, ms", highest(after, "p99")),
                Figure("p99 during / before", median(after, "p99") / median(before, "p99"), at_most=2),
                Figure("expiry backlog in the last third, s", median(after[-third:], "backlog s"), at_most=5),
-               *(Figure(f"database size after {part}/3 of the run, MB", size) for part, size in enumerate(sizes, 1)),
-               Figure("size after 3/3 / size after 2/3", sizes[2] / sizes[1], at_most=1.1),
+               Figure("largest database size, MB", highest(after, "MB")),
+               # A deleted row can wait one interval for a vacuum to start, and another for it to finish.
+               *(Figure(f"largest size in part {number}/3, in seconds of new keys", highest(part, "size s"),
+                        at_most=RETENTION_SECONDS + 2 * AUTOVACUUM_SECONDS) for number, part in enumerate(parts, 1)),
                Figure("errors", sum(window["errors"] for window in before + after), at_most=0),
                Figure("requests/s before expiry", median(before, "rate")),
                Figure("worst rate / initial rate", min(w["rate"] for w in before + after) / median(before, "rate")),
@@ -168,6 +174,10 @@ def expiry(options):
                Figure("steady state: WAL per key, bytes", mean_per_key(steady, "WAL/key")),
                Figure("steady state: size per stored key, with free space, bytes", median(steady, "bytes/key")),
                Figure("size per stored key before expiry, bytes", median(before[-1:], "bytes/key"))]
+
+
+def highest(windows, name):
+    return max((window[name] for window in windows), default=math.nan)
 
 
 def mean_per_key(windows, name):
