@@ -16,6 +16,7 @@ from tests.harness.waiting import wait_until
 
 CONVERTED = "0.5.0-converted"  # A store of 0.5.0 after `oncegate migrate` of 1.0.0.
 BEFORE_1_5 = {CONVERTED, "1.0.0", "1.1.0", "1.2.0", "1.3.0", "1.4.0"}
+BEFORE_1_6 = {*BEFORE_1_5, "1.5.0"}
 
 FIELDS = [("Date", "Mon, 01 Jan 2024 00:00:00 GMT"), ("X-Tag", "a"), ("location", "/pay/1"), ("X-Tag", b"\xe9")]
 RESPONSES = {"binary": response_bytes(201, bytes(range(256)), FIELDS),
@@ -26,6 +27,7 @@ CREATED = response_bytes(201, b"saved")
 WITH_RECEIPT = response_bytes(201, b"new", [("Idempotency-Receipt", "committed")])
 PAY = "/pay?currency=EUR"
 SUPPLEMENT_KEY = "c41d7a52-9b3e-4f08-a6d1-5e27b8f0c964"
+CERTIFICATE_KEY = "5a9e3c07-61fb-4d28-8c45-d0b7e2f19a63"
 TRAILER = b"X-Export-Status: complete"
 OPERATOR_NOTE = "in the bank's log; see C:\\Zürich: 100%"
 LISTED_MEMBERS = ("id", "route", "state", "attempt", "created_at", "expires_at", "request", "labels")
@@ -39,10 +41,19 @@ def event(entity, version):
     return b'{"id":"%s","version":%d}' % (entity.encode(), version)
 
 
+def user_of(request):
+    """Returns the user of a token of the form USER-VERSION."""
+    return request.get("Authorization").removeprefix("Bearer ").partition("-")[0]
+
+
 def name_user(request):
-    """Responds as an authorization service, for a token of the form USER-VERSION."""
-    user = request.get("Authorization").removeprefix("Bearer ").partition("-")[0]
-    return response_bytes(200, b"", [("X-User", user)])
+    """Responds as an authorization service."""
+    return response_bytes(200, b"", [("X-User", user_of(request))])
+
+
+def serve_accounts(request):
+    """Responds as a service with an identity lookup."""
+    return response_bytes(200, b'{"id":"%s"}' % user_of(request).encode()) if request.method == "GET" else CREATED
 
 
 # The additional headers for each key on the route with receipts.
@@ -60,8 +71,14 @@ class Saving:
     """Writes records in every state."""
 
     def saved_config(self, app, **options):
-        """Adds a route that verifies its callers. Other tests run the inherited routes on 1.4.0, which rejects it."""
+        """Adds routes that verify their callers. Other tests run the inherited routes on earlier releases."""
         config = super().saved_config(app, **options)
+        queue = next(route for route in config["routes"] if route["name"] == "queue")
+        queue["headers"] = {"request": {"set": {"X-Gateway-Token": "internal"}}}
+        config["upstreams"]["accounts"] = {"servers": [f"http://127.0.0.1:{self.upstream(serve_accounts).port}"]}
+        config["routes"].insert(0, {
+            "name": "identified", "match": {"methods": ["POST"], "path": "/identified"}, "upstream": "accounts",
+            "idempotency": {**POLICY, "credentials": {"identity": {"get": "/me", "id": "json:/id"}}}})
         config["routes"].insert(0, {
             "name": "verified", "match": {"methods": ["POST"], "path": "/verified"}, "upstream": "app",
             "authorize": {"url": f"http://127.0.0.1:{self.upstream(name_user).port}/", "forward": ["X-User"]},
@@ -77,6 +94,7 @@ class Saving:
         self.gate = self.start(self.app, key=None)
         self.write_finished_records()
         self.write_values_of_1_5()
+        self.write_values_of_1_6()
         self.write_unknown_outcomes()
         self.write_events()
         wait_until(lambda: self.query("SELECT state FROM records WHERE route = 'brief'") == "tombstone",
@@ -133,6 +151,10 @@ class Saving:
         self.write(chunked(HEAD, b"rows", trailers=TRAILER + b"\r\n"), PAY, "trailers")
         self.write(CREATED, PAY, "digest", name="found-by-key")
 
+    def write_values_of_1_6(self):
+        self.assertEqual(send(self.gate, "/identified", "identified", caller="alice-1").status, 201)
+        self.write(CREATED, PAY, CERTIFICATE_KEY, fields=[("X-ARR-ClientCert", "shop")])
+
     def write_unknown_outcomes(self):
         self.write(CLOSE, PAY, "held")
         self.write(response_bytes(504), PAY, "held-504")
@@ -161,7 +183,7 @@ class SavedStores(Saving):
             self.save(version, self.fill_store())
         suffix = f".{self.backend}.sql.gz"
         versions = {path.name.removesuffix(suffix) for path in STORES.glob("*" + suffix)}
-        self.assertLessEqual({*BEFORE_1_5, "1.5.0"}, versions)
+        self.assertLessEqual({*BEFORE_1_6, "1.6.0"}, versions)
         for version in sorted(versions):
             with self.subTest(version):
                 observed = self.restore(version)
@@ -180,6 +202,8 @@ class SavedStores(Saving):
         self.check_refusals()
         if version not in BEFORE_1_5:
             self.check_values_of_1_5()
+        if version not in BEFORE_1_6:
+            self.check_values_of_1_6()
         self.assertEqual(self.app.requests, [])
         # The guard of a newer record refuses an equal request with another token.
         self.execute(PAY, "binary", caller="bob", **({} if version in BEFORE_1_5 else {"body": b"{}"}))
@@ -254,6 +278,15 @@ class SavedStores(Saving):
         replay = send(self.gate, PAY, "trailers")
         self.assertEqual((replay.body, replay.trailers, replay.replayed), (b"rows", [TRAILER], True))
 
+    def check_values_of_1_6(self):
+        """Checks the user that a lookup has named, and a header that earlier releases did not compare."""
+        self.assert_replayed(send(self.gate, "/identified", "identified", caller="alice-2"), 201, b"saved")
+        self.assert_problem(send(self.gate, "/identified", "identified", caller="bob-1"), "credentials-mismatch")
+        owner, other = (send(self.gate, PAY, CERTIFICATE_KEY, fields=[("X-ARR-ClientCert", client)])
+                        for client in ("shop", "bank"))
+        self.assert_replayed(owner, 201, b"saved")
+        self.assert_problem(other, "credentials-mismatch")
+
     def execute(self, target, key, **options):
         """Asserts that a request is executed once and then replayed. Returns it as the upstream has received it."""
         count = self.app.hits(key)
@@ -290,6 +323,8 @@ class SavedStores(Saving):
             self.wait_for_state(key, "completed")
         self.wait_for_state("outdated", "not_replayable")
         self.assertCountEqual(received("/queue"), [("queued", b"message"), ("encrypted-event", b"secret")])
+        self.assertEqual({request.get("X-Gateway-Token") for request in self.app.requests
+                          if request.target == "/queue"}, {"internal"})
         self.assertEqual(received("/ordered"), [("first", event("b", 1)), ("second", event("b", 1))])
         self.assertEqual(received("/dead"), [])
         self.assertEqual(self.change(self.gate, self.record("dead"), "redeliver").status, 200)
