@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <charconv>
 #include <string_view>
 #include <unordered_set>
 
@@ -38,31 +39,59 @@ std::string likely_match(const ListedRecord& record) {
     return number.kind == base::JsonText::Kind::number ? number.value : match_text(text);
 }
 
+bool is_ascii_byte(char c) { return static_cast<unsigned char>(c) < 0x80; }
+
+/// Writes a number that has a fraction or an exponent with six decimal places. Returns any other text unchanged.
+std::string fixed_notation(std::string_view text) {
+    double number = 0;
+    const auto [end, error] = std::from_chars(text.begin(), text.end(), number);
+    const bool is_real = error == std::errc() && end == text.end() && text.find_first_of(".eE") != text.npos;
+    return is_real ? fmt::format("{:f}", number) : std::string(text);
+}
+
 /// Returns the same text for values that a column type or a spreadsheet may have turned into each other, such as "007",
-/// "7.00" and "7 ". It ignores case, punctuation, spaces, leading zeros, a fraction of zero and non-ASCII characters.
+/// "7.00" and "7 ". It ignores case, punctuation, spaces, leading zeros, non-ASCII characters and a number's notation.
 std::string loose_form(std::string_view value) {
     std::string text;
     for (; !value.empty(); value.remove_prefix(1)) {
         // Unicode can write an accented letter as an ASCII letter and a mark, which starts with one of these bytes.
         const bool has_accent = value.size() > 1 && (value[1] == '\xCC' || value[1] == '\xCD');
-        if (static_cast<unsigned char>(value.front()) < 0x80 && !has_accent) text += value.front();
+        if (is_ascii_byte(value.front()) && value.front() != ' ' && !has_accent) text += value.front();
     }
-    if (const auto last = text.find_last_not_of("0 "); last != text.npos && text[last] == '.') text.resize(last);
+    text = fixed_notation(text);
+    if (const auto last = text.find_last_not_of('0'); last != text.npos && text[last] == '.') text.resize(last);
     std::erase_if(text, [](char c) { return !base::is_alpha(c) && !base::is_digit(c); });
     return base::to_lower(text.erase(0, text.find_first_not_of('0')));
 }
 
+/// Returns whether a service may replace a character with letters, as in "ss" for a sharp s or "&amp;" for "&".
+bool may_be_converted(std::string_view label) {
+    return !std::ranges::all_of(label, is_ascii_byte) || label.find_first_of("&<>\"'") != label.npos;
+}
+
+/// The number of listed records that have one label.
+struct LabelCount {
+    std::size_t all = 0;
+    std::size_t succeeded = 0;
+};
+
+/// The lines and records whose labels have one loose_form().
+struct Spellings {
+    std::size_t spare_line = 0;   ///< A line that no successful record accounts for, or 0.
+    std::string_view unlisted{};  ///< The label of a record that has no line, although the file is newer.
+};
+
 /// What the export and the other records say about the label of a blocked record.
 struct LabelUses {
     const ExportLine* line = nullptr;
-    std::size_t similar_line = 0;  ///< A line of no listed record with the same loose_form(), or 0.
-    std::size_t records = 0;       ///< The number of records with the label.
+    Spellings similar;
+    std::size_t records = 0;  ///< The number of records with the label.
 };
 
 /// Returns why the export proves nothing about a blocked record, or an empty string.
 std::string ambiguity(const ListedRecord& record, const std::string& name, const std::string& written_at,
                       const LabelUses& uses) {
-    const auto [line, similar_line, records] = uses;
+    const auto [line, similar, records] = uses;
     if (record.created_at > written_at) return "it is newer than the file; export again";
     if (record.label.empty()) return fmt::format("it has no label {}", name);
     const auto label = format_label(name, record.label);
@@ -74,8 +103,13 @@ std::string ambiguity(const ListedRecord& record, const std::string& name, const
     if (records > 1) return fmt::format("{} records have {}", records, label);
     if (line != nullptr && line->count > 1)
         return fmt::format("{} lines have {}, of which line {} is the first", line->count, label, line->number);
-    if (line == nullptr && similar_line > 0)
-        return fmt::format("line {} may have another spelling of {}", similar_line, label);
+    if (line != nullptr && !similar.unlisted.empty())
+        return fmt::format("line {} may have another spelling of {}", line->number,
+                           format_label(name, similar.unlisted));
+    if (line == nullptr && similar.spare_line > 0)
+        return fmt::format("line {} may have another spelling of {}", similar.spare_line, label);
+    if (line == nullptr && may_be_converted(record.label))
+        return fmt::format("no line has {}, but the service may have converted its special characters", label);
     return {};
 }
 
@@ -95,18 +129,25 @@ ExportMatch match_export(const ServiceExport& listed, const ListedRecords& recor
     using Kind = ListedRecord::Kind;
     const auto& lines = listed.lines;
     std::vector<const ListedRecord*> by_time;
-    std::unordered_map<std::string, std::size_t> uses;
+    std::unordered_map<std::string, LabelCount> uses;
+    std::unordered_map<std::string, Spellings> spellings;
     std::string_view newest_blocked;
     for (const auto& [id, record] : records) {
         by_time.push_back(&record);
-        ++uses[likely_match(record)];
+        const auto text = likely_match(record);
+        auto& count = uses[text];
+        ++count.all;
+        count.succeeded += record.kind == Kind::succeeded ? 1 : 0;
+        if (!text.empty() && record.created_at <= listed.written_at && !lines.contains(text))
+            spellings[loose_form(text)].unlisted = record.label;
         if (record.kind == Kind::blocked)
             newest_blocked = std::max<std::string_view>(newest_blocked, record.created_at);
     }
     std::ranges::sort(by_time, {}, &ListedRecord::created_at);
-    std::unordered_map<std::string, std::size_t> similar_lines;
     for (const auto& [text, line] : lines) {
-        if (!uses.contains(text)) similar_lines.emplace(loose_form(text), line.number);
+        const auto found = uses.find(text);
+        if (found == uses.end() || line.count > found->second.succeeded)
+            spellings[loose_form(text)].spare_line = line.number;
     }
 
     ExportMatch match;
@@ -124,7 +165,7 @@ ExportMatch match_export(const ServiceExport& listed, const ListedRecords& recor
         if (record->kind != Kind::blocked) continue;
         used.insert(line);
         const auto& details = record->details;
-        const LabelUses label_uses{line, similar_lines[loose_form(text)], uses.at(text)};
+        const LabelUses label_uses{line, spellings[loose_form(text)], uses.at(text).all};
         if (const auto detail = ambiguity(*record, label_name, listed.written_at, label_uses); !detail.empty()) {
             match.ambiguous.push_back(
                 json::object{{"id", details.at("id")}, {"key_hash", details.at("key_hash")}, {"detail", detail}});

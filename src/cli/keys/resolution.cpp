@@ -111,6 +111,8 @@ NextStep next_step(KeysOptions options, const ExportMatch& match, std::size_t un
     if (!match.ambiguous.empty()) return {.obstacle = "you must first resolve or release each ambiguous record"};
     if (unreadable > 0) return {.obstacle = "some records could not be compared with the export"};
     if (match.unlisted.empty()) return {};
+    if (match.resolvable.empty() && match.unused_lines == 0)
+        return {.obstacle = "the export is empty, as it is after a failed query; export a longer period"};
     if (!is_resolved) return {.obstacle = "some records that have a line are not resolved"};
     auto& filter = options.filter;
     limit_to_period(filter, match.unlisted);

@@ -171,20 +171,39 @@ class Resolution(ExportCase):
         self.assertNotIn("keys release", result.stdout + result.stderr)
         self.assertEqual(len(self.blocked()), len(spellings) + 1)
 
-    def test_a_label_whose_characters_the_service_has_converted_is_not_released(self):
-        spellings = {"café-1": normalize("NFD", "café-1"), normalize("NFD", "Việt-2"): "Việt-2",
-                     "주문-3": normalize("NFD", "주문-3"), "Ärger-4": "ärger-4", "Łódź-5": "??d?-5",
-                     "müller-6": "müller-6".encode().decode("latin-1")}
-        for number, order in enumerate(spellings):
+    def assert_only_the_control_is_resolved(self, orders, matches):
+        """Blocks a record for each of `orders`, and exports `matches`."""
+        for number, order in enumerate([*orders, "contrôle"]):
             self.block(f"k{number}", order)
-        self.block("equal", "café-7")
-        self.block("unlisted", "café-8")
-        self.export(*map(line, [*spellings.values(), "café-7"]))
+        self.export(*map(line, [*matches, "contrôle"]))
         result = self.resolve()
-        self.assertEqual((result.returncode, result.stdout.count("another spelling")), (1, len(spellings)), result)
+        self.assertEqual((result.returncode, result.stdout.count("stays blocked")), (1, len(orders)), result)
         self.assertIn("1 of 1 record resolved", result.stdout)
-        self.assertIn("Blocked records without a line: 1.", result.stdout)
         self.assertNotIn("keys release", result.stdout + result.stderr)
+        self.assertCountEqual(self.blocked(), map(str, orders))
+
+    def test_a_label_whose_characters_the_service_has_converted_is_not_released(self):
+        spellings = {"café-1": normalize("NFD", "café-1"), normalize("NFD", "Việt-2"): "Việt-2", "Ärger-3": "ärger-3",
+                     "müller-4": "müller-4".encode().decode("latin-1"), "Łódź-5": "??d?-5", "straße-6": "STRASSE-6",
+                     "\uff11\uff17": "17", "müller-8": "muller-8", "a&b": "a&amp;b"}
+        self.assert_only_the_control_is_resolved(spellings, spellings.values())
+
+    def test_a_number_in_another_notation_is_not_released(self):
+        self.assert_only_the_control_is_resolved([1.5, 10**15, "-4"], ["1.50", "1e+15", 4])
+
+    def test_a_line_is_not_given_to_one_of_two_records_with_similar_labels(self):
+        self.pay("done", "7")
+        self.assert_only_the_control_is_resolved(["007", "8", "008", "café", normalize("NFD", "café")],
+                                                 [7, 7, 8, "café"])
+
+    def test_no_release_is_offered_for_an_empty_export(self):
+        self.block("a")
+        self.export()
+        result = self.preview()
+        self.assertIn("the export is empty", result.stdout)
+        self.assertNotIn("keys release", result.stdout + result.stderr)
+        self.export(line("yesterday"))
+        self.assertIn("keys release", self.preview().stdout)
 
     def test_no_release_is_offered_while_it_could_select_a_request_that_is_in_flight(self):
         self.block("a")
