@@ -15,8 +15,8 @@ usage: tests/run.sh [--ci | --full | --group NAME... | --step NAME...] [--no-ins
 Without options, the script runs the default tier: the C++ unit tests, a short simulation and chaos run, and system tests
 of every feature on PostgreSQL and SQLite. It lists the missing packages and installs them first.
 
-  --ci          Also run the slower tests, those with a browser or third-party servers, the linters, and the C++ tests
-                under ASan and UBSan. This tier installs several hundred more packages, and uses npm.
+  --ci          Also run the slower tests, those with a browser or third-party servers, and the linters. This tier
+                installs several hundred more packages, and uses npm.
   --full        Run all groups. This takes several hours on two cores.
   --group NAME  Run only this group of --full. The option can be repeated.
   --step NAME   Run only this step. The option can be repeated.
@@ -83,7 +83,7 @@ steps=() ctest_selection=() keywords='' names='' label='' install_only=''
 while [ $# -gt 0 ]; do
     case $1 in --group | --step | -[kREL]) [ -n "${2-}" ] || fail "$1 requires a value; see tests/run.sh --help" ;; esac
     case $1 in
-        --ci) steps+=(ci lint asan) ;;
+        --ci) steps+=(ci lint) ;;
         --full) for group in "${all_groups[@]}"; do add_group "$group"; done ;;
         --group) add_group "$2"; shift ;;
         --step)
@@ -294,11 +294,9 @@ ci_tests() {
 
 lint() { if [ -z "$selection" ]; then "$python" -B -m tests.tidy.lint; fi; }
 
-# Starts the lint and the ASan build beside the tests of the step ci, if the 8 GB of memory for all three are available.
-start_later_steps() {
-    if [ "$(awk '/^MemAvailable:/ { print $2 }' /proc/meminfo)" -lt 8000000 ]; then return 0; fi
-    if [[ " $* " == *" lint "* ]]; then start_early lint lint; fi
-    if [[ " $* " == *" asan "* ]]; then start_early asan build asan all; fi
+# Starts the lint beside the tests of the step ci, if the 6 GB of memory for both are available.
+start_lint() {
+    if [ "$(awk '/^MemAvailable:/ { print $2 }' /proc/meminfo)" -ge 6000000 ]; then start_early lint lint; fi
 }
 
 # One worker runs the whole Python file, so the C++ tests run beside it.
@@ -375,15 +373,15 @@ for index in "${!steps[@]}"; do
     rm -rf "$reports"
     mkdir -p "$reports"
     finish_early "$step"
-    if [ "$step" = ci ] && [ ${#early_jobs[@]} = 0 ]; then start_later_steps "${steps[@]:index+1}"; fi
+    if [ "$step" = ci ] && [ ${#early_jobs[@]} = 0 ] && [[ " ${steps[*]:index} " == *" lint "* ]]; then start_lint; fi
     # tee outlasts Ctrl-C, so that the tests can still write while they stop their servers.
     attempt "$step" run_step "$step" </dev/null 2>&1 | tee --append --ignore-interrupts "$reports/output.log"
 done
 say Summary
 if [ "${steps[*]}" = default ]; then
-    echo "tests/run.sh --ci adds slower tests, a browser, Node.js clients, servers such as nginx, linters and sanitizers."
+    echo "tests/run.sh --ci adds slower tests, a browser, Node.js clients, servers such as nginx, and linters."
 fi
 if [ "$tier" != full ]; then
-    echo "tests/run.sh --full adds long fault runs, fuzzers, packages, Kubernetes, cppcheck and coverage."
+    echo "tests/run.sh --full adds sanitizers, long fault runs, fuzzers, packages, Kubernetes, cppcheck and coverage."
 fi
 "$python" -B -m tests.summary "${steps[@]/#/build/reports/}" ${selection:+--require-tests}

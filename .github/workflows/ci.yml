@@ -15,13 +15,15 @@ defaults:
 
 jobs:
   test:
-    name: Test on Debian ${{ matrix.debian }}
+    name: Run ${{ matrix.command }} on Debian ${{ matrix.debian }}
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     strategy:
       fail-fast: false
       matrix:
         debian: [12, 13]
+        # The sanitizers need a second build, so they run in parallel.
+        command: [.ci/run, tests/run.sh --step asan]
     container:
       image: debian:${{ matrix.debian }}
       # Some tests create namespaces and mount file systems. Others kill servers, whose children --init then reaps.
@@ -35,9 +37,9 @@ jobs:
       # The workspace belongs to the runner's user, but the container runs as root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: ./.github/actions/micromamba
-      - run: .ci/run
+      - run: ${{ matrix.command }}
       - if: always()
         uses: actions/upload-artifact@v4
         with:
-          name: reports on Debian ${{ matrix.debian }}
+          name: reports ${{ strategy.job-index }} on Debian ${{ matrix.debian }}
           path: build/reports

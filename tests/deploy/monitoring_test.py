@@ -124,6 +124,7 @@ class Rules(unittest.TestCase):
         for discovery in kubernetes_job()["kubernetes_sd_configs"]:
             self.assertTrue(discovery["namespaces"]["names"])
 
+    @pytest.mark.full
     @pytest.mark.needs("promtool")
     def test_each_alert_fires_only_for_unhealthy_series(self):
         self.assertEqual(list(ALERT_SERIES), [rule["alert"] for rule in alerts()])

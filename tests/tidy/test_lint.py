@@ -48,6 +48,7 @@ def write(tree, path, text):
     (tree / path).write_text(text)
 
 
+@pytest.mark.full
 @needs_linters
 @pytest.mark.parametrize("path, good, bad, check, message", CASES, ids=[f"{case[0]}-{case[4]}" for case in CASES])
 def test_new_file_with_an_error_fails(tree, capfd, path, good, bad, check, message):

@@ -11,7 +11,7 @@ from tests.harness.ports import listen
 from tests.harness.proxy import is_sanitized_build
 from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
-pytestmark = [pytest.mark.protocols, pytest.mark.ci]
+pytestmark = [pytest.mark.protocols, pytest.mark.full, pytest.mark.every_build]
 
 MIB = 1 << 20
 BLOCK = memoryview(bytes(MIB))

@@ -214,6 +214,7 @@ class Console(SystemCase):
         self.wait_for_texts(selector, 1)
         self.browser.evaluate(f"document.querySelector({json.dumps(selector)}).click()")
 
+    @pytest.mark.full
     @pytest.mark.needs("chromium", "node")
     def test_records_opens_on_the_latest_records(self):
         self.assertEqual(self.pay("old").status, 201)
@@ -222,6 +223,7 @@ class Console(SystemCase):
         self.click("[data-page=records]")
         self.assertCountEqual(self.wait_for_texts("#results td.request", 2), ["POST /pay/old", "POST /pay/new"])
 
+    @pytest.mark.full
     @pytest.mark.needs("chromium", "node")
     def test_the_backlog_tile_shows_the_oldest_event_and_the_recent_rate(self):
         self.assertEqual(self.instance.post("delivered", target="/hooks").status, 202)
@@ -269,6 +271,7 @@ class Console(SystemCase):
         self.use_new_store()
         self.instance = self.proxy({**self.settings, "store": self.store_config()})
 
+    @pytest.mark.full
     @pytest.mark.needs("chromium", "node")
     def test_the_overview_reports_a_missing_receipt(self):
         self.enable_receipts()
@@ -296,6 +299,7 @@ class Console(SystemCase):
             "With receipts, a retry is executed only if the service has no receipt, or if the retry has other "
             "credentials or content."])
 
+    @pytest.mark.full
     @pytest.mark.needs("chromium", "node")
     def test_the_first_record_appears_on_an_open_page(self):
         self.open_console()
@@ -304,6 +308,7 @@ class Console(SystemCase):
         self.assertEqual(self.pay("first").status, 201)
         self.assertEqual(self.wait_for_texts("#results td.request", 1), ["POST /pay/first"])
 
+    @pytest.mark.full
     @pytest.mark.needs("chromium", "node")
     def test_recent_requests_link_to_their_records(self):
         path = "/pay/<img/src=x/onerror=alert(1)>"
@@ -327,6 +332,7 @@ class Console(SystemCase):
         self.click("#request-list tr:last-child a")
         self.assertEqual(self.wait_for_texts("#record h1", 1), [f"POST {path}"])
 
+    @pytest.mark.full
     @pytest.mark.needs("chromium", "node")
     def test_the_filters_find_a_failed_upload(self):
         path = "/files/<img/src=x>"
