@@ -463,7 +463,7 @@ class OnServer(OnEveryDatabase):
     def test_retries_for_a_frozen_instance_do_not_block_another(self):
         frozen, operation = self.another_instance(IDLE_TRANSACTION_SECONDS="600"), self.operation
         first, gate = self.pause_attempt(service=frozen)
-        frozen.send_signal(signal.SIGSTOP)
+        frozen.freeze()
         retries = [self.send(error_status=409) for _ in range(MANY)]
         self.new_operation()
         self.assert_retry_executes()
@@ -477,7 +477,7 @@ class OnServer(OnEveryDatabase):
     def test_transaction_of_a_frozen_instance_expires(self):
         frozen = self.another_instance(IDLE_TRANSACTION_SECONDS="2")
         first, gate = self.pause_attempt(service=frozen, error_status=400)
-        frozen.send_signal(signal.SIGSTOP)
+        frozen.freeze()
         wait_until(lambda: not self.database.has_open_transaction(), "the database ends the transaction")
         self.assert_retry_executes()
         frozen.send_signal(signal.SIGCONT)
@@ -493,7 +493,7 @@ class OnServer(OnEveryDatabase):
         with self.database.lock_payments():
             first = self.send(service=frozen)
             wait_until(self.database.count_table_waits, "the handler waits")
-            frozen.send_signal(signal.SIGSTOP)
+            frozen.freeze()
         wait_until(lambda: self.attempt(service=healthy).status == 201, "a retry executes")
         frozen.send_signal(signal.SIGCONT)
         self.assertEqual(first.receive().status, 500)

@@ -62,6 +62,15 @@ class Program(HttpEndpoint):
     def send_signal(self, number):
         os.killpg(self.process.pid, number)
 
+    def freeze(self):
+        """Sends SIGSTOP, and waits for its effect. A thread continues until another one has received the signal."""
+        def is_frozen():
+            threads = subprocess.check_output(["ps", "-eL", "-o", "pgid=,state="], text=True).splitlines()
+            return all(state in "TZ" for group, state in map(str.split, threads) if int(group) == self.process.pid)
+
+        self.send_signal(signal.SIGSTOP)
+        wait_until(is_frozen, "all threads have stopped")
+
     def kill(self):
         if self.running():
             self.send_signal(signal.SIGKILL)
