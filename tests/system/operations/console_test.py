@@ -308,7 +308,6 @@ class Console(SystemCase):
         self.assertEqual(self.pay("first").status, 201)
         self.assertEqual(self.wait_for_texts("#results td.request", 1), ["POST /pay/first"])
 
-    @pytest.mark.full
     @pytest.mark.needs("chromium", "node")
     def test_recent_requests_link_to_their_records(self):
         path = "/pay/<img/src=x/onerror=alert(1)>"
@@ -332,7 +331,6 @@ class Console(SystemCase):
         self.click("#request-list tr:last-child a")
         self.assertEqual(self.wait_for_texts("#record h1", 1), [f"POST {path}"])
 
-    @pytest.mark.full
     @pytest.mark.needs("chromium", "node")
     def test_the_filters_find_a_failed_upload(self):
         path = "/files/<img/src=x>"
