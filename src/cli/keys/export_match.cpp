@@ -3,13 +3,13 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <charconv>
 #include <string_view>
 #include <unordered_set>
 
 #include "base/json/document.hpp"
 #include "base/text/ascii.hpp"
 #include "cli/keys/api.hpp"
+#include "cli/keys/label_spelling.hpp"
 #include "cli/keys/output.hpp"
 #include "core/record/summary.hpp"
 
@@ -37,36 +37,6 @@ std::string likely_match(const ListedRecord& record) {
     const auto text = base::trim_ows(record.label);
     const auto number = base::json_text_at(text, "");
     return number.kind == base::JsonText::Kind::number ? number.value : match_text(text);
-}
-
-bool is_ascii_byte(char c) { return static_cast<unsigned char>(c) < 0x80; }
-
-/// Writes a number that has a fraction or an exponent with six decimal places. Returns any other text unchanged.
-std::string fixed_notation(std::string_view text) {
-    double number = 0;
-    const auto [end, error] = std::from_chars(text.begin(), text.end(), number);
-    const bool is_real = error == std::errc() && end == text.end() && text.find_first_of(".eE") != text.npos;
-    return is_real ? fmt::format("{:f}", number) : std::string(text);
-}
-
-/// Returns the same text for values that a column type or a spreadsheet may have turned into each other, such as "007",
-/// "7.00" and "7 ". It ignores case, punctuation, spaces, leading zeros, non-ASCII characters and a number's notation.
-std::string loose_form(std::string_view value) {
-    std::string text;
-    for (; !value.empty(); value.remove_prefix(1)) {
-        // Unicode can write an accented letter as an ASCII letter and a mark, which starts with one of these bytes.
-        const bool has_accent = value.size() > 1 && (value[1] == '\xCC' || value[1] == '\xCD');
-        if (is_ascii_byte(value.front()) && value.front() != ' ' && !has_accent) text += value.front();
-    }
-    text = fixed_notation(text);
-    if (const auto last = text.find_last_not_of('0'); last != text.npos && text[last] == '.') text.resize(last);
-    std::erase_if(text, [](char c) { return !base::is_alpha(c) && !base::is_digit(c); });
-    return base::to_lower(text.erase(0, text.find_first_not_of('0')));
-}
-
-/// Returns whether a service may replace a character with letters, as in "ss" for a sharp s or "&amp;" for "&".
-bool may_be_converted(std::string_view label) {
-    return !std::ranges::all_of(label, is_ascii_byte) || label.find_first_of("&<>\"'") != label.npos;
 }
 
 /// The number of listed records that have one label.
@@ -110,6 +80,8 @@ std::string ambiguity(const ListedRecord& record, const std::string& name, const
         return fmt::format("line {} may have another spelling of {}", similar.spare_line, label);
     if (line == nullptr && may_be_converted(record.label))
         return fmt::format("no line has {}, but the service may have converted its special characters", label);
+    if (line == nullptr && has_fraction(record.label))
+        return fmt::format("no line has {}, but the service may have rounded it", label);
     return {};
 }
 
@@ -131,6 +103,7 @@ ExportMatch match_export(const ServiceExport& listed, const ListedRecords& recor
     std::vector<const ListedRecord*> by_time;
     std::unordered_map<std::string, LabelCount> uses;
     std::unordered_map<std::string, Spellings> spellings;
+    const PossibleLosses losses(lines);
     std::string_view newest_blocked;
     for (const auto& [id, record] : records) {
         by_time.push_back(&record);
@@ -138,8 +111,9 @@ ExportMatch match_export(const ServiceExport& listed, const ListedRecords& recor
         auto& count = uses[text];
         ++count.all;
         count.succeeded += record.kind == Kind::succeeded ? 1 : 0;
-        if (!text.empty() && record.created_at <= listed.written_at && !lines.contains(text))
-            spellings[loose_form(text)].unlisted = record.label;
+        if (!text.empty() && record.created_at <= listed.written_at && !lines.contains(text)) {
+            for (const auto& form : losses.forms_of(text)) spellings[form].unlisted = record.label;
+        }
         if (record.kind == Kind::blocked)
             newest_blocked = std::max<std::string_view>(newest_blocked, record.created_at);
     }
@@ -165,7 +139,9 @@ ExportMatch match_export(const ServiceExport& listed, const ListedRecords& recor
         if (record->kind != Kind::blocked) continue;
         used.insert(line);
         const auto& details = record->details;
-        const LabelUses label_uses{line, spellings[loose_form(text)], uses.at(text).all};
+        LabelUses label_uses{line, spellings[loose_form(text)], uses.at(text).all};
+        for (const auto& form : losses.forms_of(text))
+            label_uses.similar.spare_line = std::max(label_uses.similar.spare_line, spellings[form].spare_line);
         if (const auto detail = ambiguity(*record, label_name, listed.written_at, label_uses); !detail.empty()) {
             match.ambiguous.push_back(
                 json::object{{"id", details.at("id")}, {"key_hash", details.at("key_hash")}, {"detail", detail}});

@@ -191,6 +191,35 @@ class Resolution(ExportCase):
     def test_a_number_in_another_notation_is_not_released(self):
         self.assert_only_the_control_is_resolved([1.5, 10**15, "-4"], ["1.50", "1e+15", 4])
 
+    def test_a_number_that_the_service_has_rounded_is_not_released(self):
+        large = 1234567890123456789
+        cases = {"double": (2**53 + 1, 2**53), "double with an exponent": (large, "1.2345678901234568e+18"),
+                 "JavaScript": (large + 10**18, 2234567890123456800), "float": (2**24 + 1, "1.6777216e+07"),
+                 "15 digits": (large + 2 * 10**18, 3234567890123460000), "6 digits": (-7654321, -7654320),
+                 "spreadsheet": (large + 3 * 10**18, 4234567890123450000), "integer": (2.5, 3)}
+        for name, (order, stored) in cases.items():
+            self.block(name.replace(" ", "-"), order)
+            self.export(line(stored), *([line(str(2**63 - 1))] if name == "JavaScript" else []))
+            with self.subTest(name):
+                preview = json.loads(self.preview("--json").stdout)
+                self.assertIn(str(order), " ".join(record["detail"] for record in preview["ambiguous"]))
+                self.assertIsNone(preview["release_command"])
+
+    def test_a_label_that_the_service_has_shortened_is_not_released(self):
+        self.pay("done", "order-é1")
+        self.assert_only_the_control_is_resolved(["order-123", "order-45", "order-456"],
+                                                 ["order-é1", "order-12", "order-45"])
+
+    def test_a_file_with_longer_values_shows_that_the_service_neither_rounds_nor_shortens(self):
+        listed = [1234560, 2**24, 1234567890123450000, "order-1"]
+        for number, order in enumerate([*listed, 1234561, 2**24 + 1, 1234567890123451000, "order-12"]):
+            self.block(f"k{number}", order)
+        self.export(*map(line, [*listed, 2**63 - 1]))
+        result = self.resolve()
+        self.assertEqual(result.returncode, 0, result)
+        self.assertIn("4 of 4 records resolved", result.stdout)
+        self.assertIn("keys release", result.stdout)
+
     def test_a_line_is_not_given_to_one_of_two_records_with_similar_labels(self):
         self.pay("done", "7")
         self.assert_only_the_control_is_resolved(["007", "8", "008", "café", normalize("NFD", "café")],
