@@ -269,7 +269,8 @@ class Postgres:
     def new_database(self, owner="postgres"):
         """Creates an empty database and returns its URL."""
         name = f"oncegate_{next(self._databases)}"
-        self.sql("postgres", f"CREATE DATABASE {name} OWNER {owner}")
+        # The default strategy also writes each page to the WAL, which takes twice as much CPU time.
+        self.sql("postgres", f"CREATE DATABASE {name} OWNER {owner} STRATEGY FILE_COPY")
         return f"postgresql://{owner}@127.0.0.1:{self.port}/{name}"
 
     def sessions(self, database):

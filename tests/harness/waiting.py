@@ -11,12 +11,14 @@ def wait_until(condition, description, seconds=DEFAULT_TIMEOUT, pause_seconds=0.
     """Polls `condition()` and returns its first true value. Raises AssertionError after `seconds`."""
     deadline = time.monotonic() + seconds
     while True:
+        started = time.monotonic()
         value = condition()
         if value:
             return value
         if time.monotonic() > deadline:
             raise AssertionError(f"timed out after {seconds:.0f} s waiting for: {description}")
-        time.sleep(pause_seconds)
+        # A condition that starts a program such as psql would otherwise occupy a whole core.
+        time.sleep(max(pause_seconds, min(2 * (time.monotonic() - started), 0.2)))
 
 
 def let_time_pass(seconds, reason):
