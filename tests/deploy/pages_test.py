@@ -354,7 +354,7 @@ urlpatterns[:] = [path("payments", as_alice)]
         self.assertEqual(statuses, [403] * 28 + [422] * 2)
 
 
-@pytest.mark.ci
+@pytest.mark.full
 class VerifyGuide(PageCase):
     PAGE = "deploy/docs/how-to/verify.md"
 

@@ -80,6 +80,7 @@ class ValidConfigurations(unittest.TestCase):
         self.assert_accepted(cases)
 
 
+@pytest.mark.full
 @pytest.mark.needs("node")
 class AgreementWithCheck(unittest.TestCase):
     def assert_verdict(self, is_valid, cases):

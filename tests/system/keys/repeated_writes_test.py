@@ -13,7 +13,7 @@ from tests.harness.proxy_command import ProxyCommandCase
 from tests.harness.variants import with_long_variant
 from tests.harness.waiting import wait_until
 
-pytestmark = [pytest.mark.early, pytest.mark.needs("chromium", "node")]
+pytestmark = [pytest.mark.early, pytest.mark.needs("chromium", "node"), pytest.mark.full, pytest.mark.every_build]
 
 RETRYING_NGINX = """
 upstream app { server 127.0.0.1:%(port)d max_fails=0; server 127.0.0.1:%(port)d max_fails=0; }

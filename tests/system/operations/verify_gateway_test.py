@@ -11,7 +11,7 @@ from tests.harness.cases import OnPostgres, SystemCase
 from tests.harness.programs import Nginx
 from tests.harness.verify import RunsVerify
 
-pytestmark = pytest.mark.needs("nginx")
+pytestmark = [pytest.mark.needs("nginx"), pytest.mark.full, pytest.mark.every_build]
 
 REQUEST = "-H", "Authorization: Bearer alice-1", "--json", '{"amount":100}'
 OTHER_CALLER = "--other-caller", "Authorization: Bearer bob-1"

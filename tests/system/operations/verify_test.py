@@ -123,7 +123,8 @@ class WithProxy(VerifyCase):
         self.assert_inconclusive(result, "202", "Asynchronous delivery is not supported")
 
 
-@pytest.mark.ci
+@pytest.mark.full
+@pytest.mark.every_build
 class Checks(VerifyCase):
     def test_first_request_must_succeed_and_not_be_a_replay(self):
         for first, cause in ((REPLAY, "replay"), (response(400), "400"), (response(404), "404")):

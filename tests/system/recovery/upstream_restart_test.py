@@ -86,6 +86,8 @@ class Http2Restarts(RestartCase):
                 self.assertEqual(set(application.executions().values()), {1})
 
 
+@pytest.mark.full
+@pytest.mark.every_build
 class BusyConnections(RestartCase):
     def test_process_exits_although_its_pooled_connections_stay_busy(self):
         """A service manager starts the new process only after the old one has exited, and otherwise kills it."""

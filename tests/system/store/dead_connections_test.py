@@ -14,7 +14,7 @@ from tests.harness.postgres import NO_FSYNC, Postgres
 from tests.harness.relay import Relay
 from tests.harness.waiting import let_time_pass, wait_until
 
-pytestmark = [pytest.mark.early, pytest.mark.ci, pytest.mark.postgres18]
+pytestmark = [pytest.mark.early, pytest.mark.postgres18, pytest.mark.full, pytest.mark.every_build]
 
 LOSSES = 5
 UNAVAILABLE = (503, "store-unavailable")

@@ -20,7 +20,8 @@ from tests.harness.processes import find_program, spawn
 from tests.harness.programs import HAPROXY_DEFAULTS, run
 from tests.harness.waiting import let_time_pass, wait_until
 
-pytestmark = [pytest.mark.early, pytest.mark.postgres18, pytest.mark.needs("pgbouncer")]
+pytestmark = [pytest.mark.early, pytest.mark.postgres18, pytest.mark.needs("pgbouncer"),
+              pytest.mark.full, pytest.mark.every_build]
 
 UNAVAILABLE = (503, "store-unavailable")
 
@@ -134,7 +135,6 @@ class ReadOnlyServer(PooledCase):
             self.assertIn(refusal or "", output)
 
 
-@pytest.mark.full
 @pytest.mark.needs("haproxy")
 class SilentPrimary(PooledCase):
     def start_remote_host(self):

@@ -164,7 +164,8 @@ class Password(AuthCase):
         self.assertEqual(proxy.reloads("success"), 0)
 
 
-@pytest.mark.ci
+@pytest.mark.full
+@pytest.mark.every_build
 class Tls(AuthCase):
     @classmethod
     def setUpClass(cls):
@@ -266,7 +267,8 @@ class Check(AuthCase):
         self.assertRegex(result.stdout, "notice: .*no password")
 
 
-@pytest.mark.ci
+@pytest.mark.full
+@pytest.mark.every_build
 class Privileges(AuthCase):
     """The role `app` does not own the database, so it cannot create a schema."""
 

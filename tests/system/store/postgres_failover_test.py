@@ -206,6 +206,8 @@ class Failover(StandbyCase):
         self.assertEqual(upstream.hits('"k"'), 1)
 
 
+@pytest.mark.full
+@pytest.mark.every_build
 class HostsOutsideTheUrl(StandbyCase):
     def check_switchover(self, environment_for, query=""):
         """`environment_for` maps a list of ports to the variables that supply the hosts."""
@@ -246,6 +248,8 @@ class HostsOutsideTheUrl(StandbyCase):
         self.check_switchover(write_service, "?service=store")
 
 
+@pytest.mark.full
+@pytest.mark.every_build
 class ConnectionLimit(StandbyCase):
     """The promoted standby is writable, but the primary is only at its connection limit."""
 
@@ -259,7 +263,6 @@ class ConnectionLimit(StandbyCase):
     def test_refused_administration_connection_does_not_cause_a_failover(self):
         self.assert_administration_stays(lambda: self.primary.sql("postgres", "ALTER ROLE app CONNECTION LIMIT 0"))
 
-    @pytest.mark.full
     def test_slow_administration_connection_does_not_cause_a_failover(self):
         """The primary serves its sessions, but accepts no new one within `store.timeout`."""
         self.assert_administration_stays(lambda: self.set_primary("pre_auth_delay", 60), timeout="3s")

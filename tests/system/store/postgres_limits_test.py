@@ -22,7 +22,7 @@ from tests.harness.upstream import Gate
 from tests.harness.waiting import let_time_pass, wait_until
 
 # These tests have 300 concurrent clients, for which an instrumented program needs the whole machine.
-pytestmark = [pytest.mark.serial_with_sanitizers, pytest.mark.early, pytest.mark.ci]
+pytestmark = [pytest.mark.serial_with_sanitizers, pytest.mark.early, pytest.mark.full, pytest.mark.every_build]
 
 MIB = 1 << 20
 
@@ -59,7 +59,6 @@ class PostgresCase(SystemCase):
         return upstream, self.proxy(config, until=until)
 
 
-@pytest.mark.full
 class ConnectionCount(PostgresCase):
     """Compares pg_stat_activity with the manual's highest number for an instance, store.connections + 2."""
 

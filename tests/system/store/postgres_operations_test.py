@@ -21,7 +21,8 @@ class OwnServerCase(OnPostgres, SystemCase):
         self.app = self.upstream(unique_response())
 
 
-@pytest.mark.ci
+@pytest.mark.full
+@pytest.mark.every_build
 class Restore(OwnServerCase):
     def dump(self):
         return run(f"{bin_directory()}/pg_dump", "--schema=oncegate", "--format=custom", self.store_url())
@@ -70,7 +71,8 @@ class Restore(OwnServerCase):
         wait_until(lambda: proxy.admin("/readyz").status == 200, "the proxy is ready")
 
 
-@pytest.mark.ci
+@pytest.mark.full
+@pytest.mark.every_build
 class LateDatabase(OwnServerCase):
     def start_waiting(self):
         arguments = ("--to", f"http://127.0.0.1:{self.app.port}", "--store", self.store_url(), "--name", "orders")
@@ -93,7 +95,8 @@ class LateDatabase(OwnServerCase):
         self.assertEqual(proxy.wait_for_start("ready").order("k").status, 201)
 
 
-@pytest.mark.ci
+@pytest.mark.full
+@pytest.mark.every_build
 class HangingName(OwnServerCase):
     def test_other_hosts_are_tried_at_startup_and_later(self):
         environment = preload(self.directory, "hanging_dns", HANGING_DNS)

@@ -54,6 +54,8 @@ class SettingsCase(SystemCase):
         return connection
 
 
+@pytest.mark.full
+@pytest.mark.every_build
 class Readiness(SettingsCase):
     owner = "app"
 
