@@ -68,6 +68,7 @@ def test_file_in_a_checkout_is_checked(tree, added):
     assert failed_checks(tree, []) == ["ruff"]
 
 
+@pytest.mark.full
 @needs_linters
 def test_exempt_files_are_not_checked_even_if_a_new_file_includes_them(tree):
     old = {"tests/old.hpp": BAD_CPP, "tests/old.js": BAD_JS, "deploy/old.py": "def f(x):\n    return x\n"}
