@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <array>
 #include <charconv>
+#include <cmath>
+#include <limits>
 #include <ranges>
 
 #include "base/text/ascii.hpp"
@@ -34,19 +36,47 @@ std::string_view integer_digits(std::string_view text) {
 
 /// Returns the nearest value of the type, or 0 if the number is too large.
 template <typename Real>
-Real nearest(std::string_view digits) {
+Real nearest(std::string_view text) {
     Real number = 0;
-    std::from_chars(digits.begin(), digits.end(), number);
+    std::from_chars(text.begin(), text.end(), number);
     return number;
 }
 
-/// Returns the loose_form() of a rounded integer, and its digits filled with zeros as JavaScript writes them. These
-/// differ beyond 15 digits: 1.2345678901234568e+18 is 1234567890123456768 or 1234567890123456800.
-std::array<std::string, 2> rounded_forms(std::string_view rounded, std::size_t length) {
+/// Returns the digits of `rounded` without its exponent, filled with zeros. For example, JavaScript writes the double
+/// 1234567890123456768, which is 1.2345678901234568e+18, as 1234567890123456800.
+std::string zero_filled(std::string_view rounded, std::size_t length) {
     std::string filled(rounded.substr(0, rounded.find('e')));
     std::erase(filled, '.');
     filled.resize(length, '0');
-    return {loose_form(rounded), std::move(filled)};
+    return filled;
+}
+
+/// Returns the texts of an integer that was stored in the type. Programs differ in how many digits they print.
+template <typename Real>
+std::vector<std::string> stored_as(std::string_view digits) {
+    const auto number = nearest<Real>(digits);
+    std::vector texts{fmt::format("{:.0f}", number), zero_filled(fmt::format("{}", number), digits.size())};
+    for (int count = std::numeric_limits<Real>::digits10; count <= std::numeric_limits<Real>::max_digits10; ++count) {
+        const auto text = fmt::format("{:.{}g}", number, count);
+        if (nearest<Real>(text) == number) texts.append_range(std::array{text, zero_filled(text, digits.size())});
+    }
+    return texts;
+}
+
+/// Returns the texts of an integer that is printed with only the digits that the type always keeps.
+template <typename Real>
+std::vector<std::string> printed_as(std::string_view digits) {
+    const auto text = fmt::format("{:.{}g}", nearest<Real>(digits), std::numeric_limits<Real>::digits10);
+    return {text, zero_filled(text, digits.size())};
+}
+
+/// A spreadsheet keeps 15 digits, and replaces the others with zeros.
+std::vector<std::string> in_spreadsheet(std::string_view digits) {
+    return {zero_filled(digits.substr(0, 15), digits.size())};
+}
+
+std::string_view first_characters(std::string_view text, std::size_t count) {
+    return {text.begin(), std::ranges::find_if(text, [&](char c) { return starts_character(c) && count-- == 0; })};
 }
 
 }  // namespace
@@ -75,33 +105,38 @@ bool has_fraction(std::string_view label) {
 }
 
 PossibleLosses::PossibleLosses(const ExportLines& lines)
-    : roundings_{
-          [](std::string_view digits) { return fmt::format("{}", nearest<float>(digits)); },
-          [](std::string_view digits) { return fmt::format("{:.0f}", nearest<float>(digits)); },
-          // Many programs print only the digits that these two types always keep.
-          [](std::string_view digits) { return fmt::format("{:.15g}", nearest<double>(digits)); },
-          [](std::string_view digits) { return fmt::format("{:.6g}", nearest<double>(digits)); },
-          [](std::string_view digits) { return fmt::format("{:.6g}", nearest<float>(digits)); },
-          // A spreadsheet replaces the further digits with zeros.
-          [](std::string_view digits) { return std::string(digits.substr(0, 15)); },
-      } {
+    : roundings_{stored_as<float>, printed_as<float>, printed_as<double>, in_spreadsheet} {
     for (const auto& text : std::views::keys(lines)) {
         width_ = std::max<std::size_t>(width_, std::ranges::count_if(text, starts_character));
         const auto digits = integer_digits(text);
+        if (digits.empty()) continue;
+        const auto zeros = static_cast<int>(digits.size() - digits.find_last_not_of('0') - 1);
+        final_zeros_ = std::min(final_zeros_.value_or(zeros), zeros);
         if (digits.size() <= 6) continue;  // Every rounding keeps such a number.
-        std::erase_if(roundings_, [&](Rounding round) {
-            return !std::ranges::contains(rounded_forms(round(digits), digits.size()), digits);
-        });
+        std::erase_if(roundings_, [&](Rounding round) { return !std::ranges::contains(round(digits), digits); });
     }
 }
 
 std::vector<std::string> PossibleLosses::forms_of(std::string_view label) const {
-    std::vector forms{loose_form(label)};
-    if (label.size() > width_) forms.push_back(loose_form(label.substr(0, width_)));
-    if (const auto digits = integer_digits(label); !digits.empty()) {
+    std::vector values{std::string(label)};
+    const auto digits = integer_digits(label);
+    if (!digits.empty()) {
         // No line rules this out, because a JSON parser can round a number and keep the same digits in a string.
-        forms.append_range(rounded_forms(fmt::format("{}", nearest<double>(digits)), digits.size()));
-        for (const auto round : roundings_) forms.append_range(rounded_forms(round(digits), digits.size()));
+        values.append_range(stored_as<double>(digits));
+        for (const auto round : roundings_) values.append_range(round(digits));
+    }
+    if (!digits.empty() || has_fraction(label)) {
+        // A decimal column rounds to its scale, which can be negative. loose_form() itself rounds to six places.
+        const int zeros = std::min(final_zeros_.value_or(0), static_cast<int>(label.size()));
+        for (int scale = -zeros; scale < (digits.empty() ? 6 : 0); ++scale) {
+            const auto unit = std::pow(10.0L, -scale);
+            values.push_back(fmt::format("{:f}", std::round(nearest<long double>(label) / unit) * unit));
+        }
+    }
+    std::vector<std::string> forms;
+    for (const auto& value : values) {
+        forms.push_back(loose_form(value));
+        if (value.size() > width_) forms.push_back(loose_form(first_characters(value, width_)));
     }
     return forms;
 }

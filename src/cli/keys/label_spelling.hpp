@@ -2,6 +2,7 @@
 // Describes how a service's column or export can change the value of a label.
 
 #include <cstddef>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -30,9 +31,10 @@ class PossibleLosses {
     std::vector<std::string> forms_of(std::string_view label) const;
 
  private:
-    using Rounding = std::string (*)(std::string_view digits);
+    using Rounding = std::vector<std::string> (*)(std::string_view digits);
 
-    std::size_t width_ = 0;  ///< The number of characters in the longest value.
+    std::size_t width_ = 0;           ///< The number of characters in the longest value.
+    std::optional<int> final_zeros_;  ///< The number of zeros that end every integer, if the export has one.
     std::vector<Rounding> roundings_;
 };
 

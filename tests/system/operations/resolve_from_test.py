@@ -196,7 +196,9 @@ class Resolution(ExportCase):
         cases = {"double": (2**53 + 1, 2**53), "double with an exponent": (large, "1.2345678901234568e+18"),
                  "JavaScript": (large + 10**18, 2234567890123456800), "float": (2**24 + 1, "1.6777216e+07"),
                  "15 digits": (large + 2 * 10**18, 3234567890123460000), "6 digits": (-7654321, -7654320),
-                 "spreadsheet": (large + 3 * 10**18, 4234567890123450000), "integer": (2.5, 3)}
+                 "spreadsheet": (large + 3 * 10**18, 4234567890123450000), "integer": (2.5, 3),
+                 "PostgreSQL's real": (829338391, "8.2933837e+08"), "negative scale": (1062, 1100),
+                 "rounded and cut": (large + 4 * 10**18, "523456789012345700")}
         for name, (order, stored) in cases.items():
             self.block(name.replace(" ", "-"), order)
             self.export(line(stored), *([line(str(2**63 - 1))] if name == "JavaScript" else []))
@@ -209,6 +211,9 @@ class Resolution(ExportCase):
         self.pay("done", "order-é1")
         self.assert_only_the_control_is_resolved(["order-123", "order-45", "order-456"],
                                                  ["order-é1", "order-12", "order-45"])
+
+    def test_a_rounded_or_shortened_line_is_not_given_to_the_record_with_its_value(self):
+        self.assert_only_the_control_is_resolved(["müller-123", "müller-1", 2.5, 3], ["müller-1", 3])
 
     def test_a_file_with_longer_values_shows_that_the_service_neither_rounds_nor_shortens(self):
         listed = [1234560, 2**24, 1234567890123450000, "order-1"]
