@@ -362,6 +362,7 @@ run_directory=$(mktemp -d -p "${TMPDIR:-$(scratch_root)}")
 export TMPDIR=$run_directory
 trap 'exit 130' INT
 chmod 1777 "$TMPDIR"  # when run as root, the servers run as other users
+export NODE_COMPILE_CACHE=$TMPDIR/node-cache  # Many tests start Node.js with the same packages.
 create_template_cluster
 
 export UBSAN_OPTIONS=print_stacktrace=1

@@ -236,6 +236,13 @@ class Readme(OnPostgres, PageCase):
     def test_page_has_at_most_1300_words(self):
         self.assertLessEqual(len(read_text(self.PAGE).split()), 1300)
 
+    def test_performance_table_agrees_with_the_benchmark_page(self):
+        def figures(page):
+            table = re.search(r"^\| Program \| Added median.*\n.*\n((?:\|.*\n)+)", read_text(page), re.M)[1]
+            return [row.replace(" to ", "–").split("|")[2:] for row in table.splitlines()]
+
+        self.assertEqual(figures(self.PAGE), figures("tests/bench/README.md")[:3])
+
     def test_proxy_command_replays_a_payment_and_makes_keys_optional(self):
         self.start_service()
         self.start_proxy("oncegate proxy")
@@ -454,7 +461,7 @@ class Quickstart(unittest.TestCase):
         self.assertIn("Idempotent-Replayed: true", retry)
         self.assertEqual(json.loads(executions)["executions"], 3)
 
-    @pytest.mark.ci
+    @pytest.mark.full
     def test_script_fails_if_a_response_is_wrong(self):
         for policy, message in (("mode: off", "not a replay"), ("key: { required: false }", "expected the status 400"),
                                 ("scope: [route], fingerprint: off", "expected the status 422")):

@@ -277,6 +277,8 @@ class UpstreamProtocols(Http2Case, TlsCase):
         for _ in range(2):
             self.assert_problem(proxy.post("k"), "upstream-unreachable")
 
+    @pytest.mark.full
+    @pytest.mark.every_build
     @pytest.mark.needs("node")
     def test_auto_opens_a_websocket_beside_an_http2_connection(self):
         server = NodeServer("websocket_server.mjs", self.certificate, self.key)
@@ -286,6 +288,8 @@ class UpstreamProtocols(Http2Case, TlsCase):
         output = json.loads(node("websocket_client.mjs", f"http://127.0.0.1:{proxy.port}/ws", 1000))
         self.assertEqual((output["status"], output["echoes"][:2]), (101, output["sent"]))
 
+    @pytest.mark.full
+    @pytest.mark.every_build
     @pytest.mark.needs("node")
     def test_auto_checks_the_health_of_servers_with_and_without_http2(self):
         for http1_only in False, True:

@@ -83,7 +83,8 @@ class Addresses(SystemCase):
                 self.wait_for_health(proxy, {"127.0.0.2": 0, "127.0.0.3": 1})
                 proxy.assert_logged("(127.0.0.2) is temporarily ejected", count=1)
 
-    @pytest.mark.ci
+    @pytest.mark.full
+    @pytest.mark.every_build
     def test_active_checks_and_requests_follow_a_changed_name(self):
         proxy = self.start(health={"path": "/health", "interval": "200ms"})
         self.servers[1].respond_with(response_bytes(503))

@@ -102,6 +102,8 @@ class DistantStore(OnPostgres, RecordsCase):
                             "FROM generate_series(1, 10000) n")
         return old, self.distant(self.config(upstream, {"scope": ["route", "host"]}), 0.06)
 
+    @pytest.mark.full
+    @pytest.mark.every_build
     def test_a_new_instance_becomes_ready_after_a_long_search(self):
         _, changed = self.start_slow_search()
         new = self.proxy(changed, until="alive")
@@ -134,6 +136,8 @@ class DistantStore(OnPostgres, RecordsCase):
         proxy.request_reload(config)
         proxy.assert_logged("so the process can run out of memory")
 
+    @pytest.mark.full
+    @pytest.mark.every_build
     def test_stop_signal_does_not_wait_for_the_search_of_a_reload(self):
         old, changed = self.start_slow_search()
         old.stop()

@@ -251,6 +251,8 @@ class Console(SystemCase):
               return document.querySelector('{selector}').innerText;
             }})""").split())
 
+    @pytest.mark.full
+    @pytest.mark.every_build
     @pytest.mark.needs("chromium", "node")
     def test_the_overview_shows_lost_records_and_omitted_counts(self):
         self.open_console()
@@ -282,6 +284,8 @@ class Console(SystemCase):
         self.assertEqual(self.pay("form").status, 303)
         self.assertIn("1 on route pay <b>all</b>.", self.wait_for_texts("#redirects-without-receipt:not(:empty)", 1)[0])
 
+    @pytest.mark.full
+    @pytest.mark.every_build
     @pytest.mark.needs("chromium", "node")
     def test_a_record_with_an_operation_id_needs_no_attention(self):
         self.enable_receipts()

@@ -274,7 +274,8 @@ class RecordsByState(OnPostgres, SystemCase):
             for state in ("in_flight", "unknown", "completed"):
                 self.assertIn(f'\noncegate_records{{state="{state}"}} 0\n', scrape)
 
-    @pytest.mark.ci
+    @pytest.mark.full
+    @pytest.mark.every_build
     def test_unknown_records_are_counted_exactly_in_large_table(self):
         """`oncegate_records` must count unknown outcomes exactly, because a single one must trigger an alert."""
         self.migrate()

@@ -72,6 +72,8 @@ class FileCase(RunsVerify, TlsCase):
         return [("X-Hub-Signature-256", "sha256=" + hmac.digest(secret, body, "sha256").hex())]
 
 
+@pytest.mark.full
+@pytest.mark.every_build
 class EveryFile(FileCase):
     def setUp(self):
         super().setUp()

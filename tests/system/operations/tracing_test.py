@@ -7,6 +7,8 @@ import time
 import types
 from unittest import mock
 
+import pytest
+
 from tests.harness.cases import SystemCase, on_both_stores
 from tests.harness.certificates import CertificateAuthority
 from tests.harness.client import keyed
@@ -178,6 +180,8 @@ class Sampling(TracingCase):
         self.assertEqual(upstream.wait_for(3).get("traceparent"), traced(REPLAY)[0][1])
 
 
+@pytest.mark.full
+@pytest.mark.every_build
 class CollectorFailures(TracingCase):
     def test_queued_spans_are_sent_after_collector_recovers(self):
         """Requests are unaffected. The failure and the recovery are each logged once."""

@@ -274,7 +274,8 @@ class Requests(VerifyCase):
                          [REQUEST[-1]] * 2 + [CHANGED[-1]] + [REQUEST[-1]] * 6)
         self.assertEqual(self.sent("X-User"), [None] * 7 + ["1"] * 2)
 
-    @pytest.mark.ci
+    @pytest.mark.full
+    @pytest.mark.every_build
     def test_body_is_sent_as_curl_would_send_it(self):
         text, data = self.file("text", b"a=1\r\n&b=2\n"), self.file("data", bytes(range(256)))
         cases = [(("--json", body), body.encode()) for body in ("{}", "[]", "[1,2]", "[[11]]", '"a"', "-1", "")]

@@ -109,6 +109,8 @@ class HungConnections(FleetCase):
         let_time_pass(1, "both commits time out")
         load.wait_for(2, UNAVAILABLE)
 
+    @pytest.mark.full
+    @pytest.mark.every_build
     @pytest.mark.timed
     def test_stall_leaves_at_most_two_sessions(self):
         proxy = self.follower(store={"timeout": "500ms"})
@@ -124,6 +126,8 @@ class HungConnections(FleetCase):
             assert_time_limit(time.monotonic() - ended, 15, "the return to one connection")
         load.verify(self)
 
+    @pytest.mark.full
+    @pytest.mark.every_build
     @pytest.mark.timed
     def test_recovers_when_both_connections_are_dead(self):
         """The connections deliver nothing and are never reset, as when a firewall has lost its state."""
@@ -150,6 +154,8 @@ class HungConnections(FleetCase):
         load.verify(self)
 
 
+@pytest.mark.full
+@pytest.mark.every_build
 class Administration(FleetCase):
     @pytest.mark.full
     def test_connection_closes_when_it_is_idle_and_opens_again(self):

@@ -131,6 +131,8 @@ class WithoutPreparedStatements(PoolCase):
             self.assert_lists(proxy)
         self.assert_no_statement_failed()
 
+    @pytest.mark.full
+    @pytest.mark.every_build
     def test_new_connections_work_while_other_clients_keep_the_pool_busy(self):
         self.start_pooler(20)
         stop = threading.Event()

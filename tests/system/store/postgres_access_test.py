@@ -71,8 +71,9 @@ class Password(AuthCase):
             _, proxy = self.serve(store_url)
             self.assertEqual(proxy.post('"k"', BODY).status, 201)
 
+    @pytest.mark.full
+    @pytest.mark.every_build
     @pytest.mark.timed
-    @pytest.mark.ci
     def test_password_rotation_under_load(self):
         """Existing sessions keep working. New ones succeed once the password file is updated, without a reload."""
         upstream, proxy = self.serve(self.new_store("127.0.0.1", passfile=self.write_passfile(OLD_PASSWORD)))
@@ -115,6 +116,8 @@ class Password(AuthCase):
             proxy.assert_logged(error)
             self.assertNotIn("waiting", proxy.stderr_text())
 
+    @pytest.mark.full
+    @pytest.mark.every_build
     def test_new_password_in_url_file_needs_no_reload(self):
         """The proxy applies a new password from `url_file`, but refuses a URL that names a different database."""
         path = os.path.join(self.directory, "store-url")
@@ -144,7 +147,8 @@ class Password(AuthCase):
         self.assertNotIn(OLD_PASSWORD, proxy.stderr_text())
         self.assertNotIn(NEW_PASSWORD, proxy.stderr_text())
 
-    @pytest.mark.ci
+    @pytest.mark.full
+    @pytest.mark.every_build
     def test_invalid_certificate_does_not_block_a_new_password_in_url_file(self):
         url_file = pathlib.Path(self.directory, "store-url")
         url = self.new_store("127.0.0.1").replace("//app@", f"//app:{OLD_PASSWORD}@")

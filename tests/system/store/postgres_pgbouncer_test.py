@@ -46,6 +46,8 @@ class Pooled(SystemCase):
     def server_sessions(self):
         return len(self.postgres.sessions(self._direct.rpartition("/")[2]))
 
+    @pytest.mark.full
+    @pytest.mark.every_build
     def test_idle_instance_is_not_ready_while_claims_would_fail(self):
         """Most probes through a pooler only read, but none of those may hide or end a failure of the writes."""
         _, (proxy,) = self.start_proxies(1)
@@ -89,6 +91,8 @@ class Pooled(SystemCase):
             self.assertEqual({response.summary() for response in responses} - {(201, None), (409, "in-flight")}, set())
             self.assertEqual(len({response.body for response in responses if response.status == 201}), 1)
 
+    @pytest.mark.full
+    @pytest.mark.every_build
     def test_prepared_statements_do_not_accumulate(self):
         """Pooled sessions outlive the proxy's connections, so their prepared statements must be bounded."""
         upstream, proxies = self.start_proxies(2)

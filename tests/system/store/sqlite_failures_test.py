@@ -168,6 +168,8 @@ class FullDisk(SqliteCase):
         proxy.assert_logged("the disk is full")
         self.assertEqual(proxy.metric("oncegate_store_free_bytes"), 0)
 
+    @pytest.mark.full
+    @pytest.mark.every_build
     def test_expiry_recovers_a_full_disk_also_after_a_restart(self):
         """Another program takes all free space, including any that the proxy leaves when it exits."""
         clock = OffsetClock(self.directory, "proxy")
