@@ -1,4 +1,4 @@
-# Install rules for the man page, the systemd unit and an initial configuration. To build a Debian package from them and
+# Install rules for the documents, the systemd unit and an initial configuration. To build a Debian package from them and
 # the program, run optimize.sh and then `cpack -G DEB` in build/optimized.
 include(GNUInstallDirs)
 
@@ -18,11 +18,18 @@ if(CMAKE_CROSSCOMPILING_EMULATOR)
   set(emulator "\"${CMAKE_CROSSCOMPILING_EMULATOR}\"")
 endif()
 
+# With a relative path, `oncegate check` would find the service's store only from the service's working directory.
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS config/sidecar.yaml)
+file(READ ${PROJECT_SOURCE_DIR}/config/sidecar.yaml configuration)
+string(REPLACE ":-oncegate.db" ":-/var/lib/oncegate/oncegate.db" configuration "${configuration}")
+file(WRITE ${PROJECT_BINARY_DIR}/package/oncegate.yaml "${configuration}")
+
 install(FILES ${CMAKE_CURRENT_LIST_DIR}/oncegate.service DESTINATION lib/systemd/system)
-install(FILES config/sidecar.yaml RENAME oncegate.yaml DESTINATION /etc/oncegate)
+install(FILES ${PROJECT_BINARY_DIR}/package/oncegate.yaml DESTINATION /etc/oncegate)
 install(FILES config/oncegate.yaml config/quickstart.yaml config/sidecar.yaml config/sidecar-postgresql.yaml config/edge.yaml
     DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
 install(DIRECTORY deploy/gateways DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
+install(DIRECTORY deploy/docs DESTINATION ${CMAKE_INSTALL_DOCDIR}/deploy)  # The README links to this path.
 install(FILES README.md ${CMAKE_CURRENT_LIST_DIR}/copyright DESTINATION ${CMAKE_INSTALL_DOCDIR})
 # The man page is generated from --help so that it stays current. Debian requires compressed man pages and changelogs.
 install(CODE "

@@ -25,7 +25,7 @@ pytestmark = pytest.mark.ci
 
 PAGES = matching_files("README.md", "deploy/docs/**/*.md")
 TUTORIAL = "deploy/docs/tutorial.md"  # pages_test.py runs its commands.
-RUNNABLE_PREFIXES = ("oncegate", "curl", "journalctl", "echo", "awk", "PASSWORD=")
+RUNNABLE_PREFIXES = ("oncegate", "curl", "journalctl", "echo", "awk", "timeout", "PASSWORD=")
 # manual_test.py runs the backup commands.
 BACKUP_PREFIXES = ("pg_dump", "pg_restore", "sqlite3", "rm -f /var/lib/oncegate/", "install -o oncegate")
 # incident_guide_test.py runs the commands that contain these texts.

@@ -36,6 +36,8 @@ test "$(state)" = installed
 test -f /usr/share/man/man1/oncegate.1.gz
 for file in /etc/oncegate/oncegate.yaml /usr/share/doc/oncegate/examples/*.yaml; do oncegate check -c "$file"; done
 if systemctl is-active oncegate; then exit 1; fi
+env -C /root oncegate check -c /etc/oncegate/oncegate.yaml 2>&1 | tee /tmp/notices
+if grep 'would not start' /tmp/notices; then exit 1; fi
 
 : while the port is in use, systemd restarts the service beyond the default start limit
 mkdir -p /run/systemd/system/oncegate.service.d
@@ -56,6 +58,11 @@ oncegate keys list | grep completed
 setpriv --reuid=daemon curl -sS http://127.0.0.1:9901/v1/records | grep -F admin.token_file
 systemctl reload oncegate
 grep -E '^(Uid|CapBnd|NoNewPrivs|Seccomp):' "/proc/$(systemctl show -p MainPID --value oncegate)/status" | tr '\t' ' ' >/shared/privileges
+
+: check compares a change with the store of the service, whatever the working directory is
+sed 's/preset: lenient/&, key: { from: "header:X-Other" }/' /etc/oncegate/oncegate.yaml >/tmp/changed.yaml
+if env -C /root oncegate check -c /tmp/changed.yaml 2>/tmp/errors; then exit 1; fi
+grep abandon_keys /tmp/errors
 
 : a reload fails if the previous configuration stays active, even if the file is valid
 cp /etc/oncegate/oncegate.yaml /shared/original.yaml
@@ -135,6 +142,7 @@ class Package(unittest.TestCase):
         runtime = {f"/usr/lib/oncegate/gcc/{name}" for name in ("libstdc++.so.6", "libgcc_s.so.1")}
         self.assertEqual(files - documents - runtime, {"/usr/bin/oncegate", "/usr/lib/systemd/system/oncegate.service",
                                                        "/etc/oncegate/oncegate.yaml", "/usr/share/man/man1/oncegate.1.gz"})
+        self.assertLessEqual({"/usr/share/doc/oncegate/README.md", "/usr/share/doc/oncegate/deploy/docs/README.md"}, documents)
 
     def test_extracted_program_loads_only_its_own_libraries_and_those_of_packages(self):
         """The machine that installs the package does not have the compiler's runtime."""
