@@ -57,9 +57,16 @@ class RelayCase(SystemCase):
         def timeouts():
             return proxy.metric("oncegate_store_errors_total", kind="timeout")
 
+        def lose_and_wait():
+            self.link.hold_existing()
+            repeat_at = time.monotonic() + 5
+            wait_until(lambda: timeouts() > before or time.monotonic() > repeat_at, "the end of the attempt",
+                       pause_seconds=0.05)
+            return timeouts() > before
+
+        # A late timeout from the previous loss closes all connections for a moment, in which a loss has no effect.
         before = timeouts()
-        self.link.hold_existing()
-        wait_until(lambda: timeouts() > before, "a call times out", pause_seconds=0.05)
+        wait_until(lose_and_wait, "a call times out")
 
     def set_standby(self, name, server=None):
         """With the name of a standby that does not exist, each commit waits, even if its client has left."""
