@@ -227,15 +227,16 @@ TEST_CASE_METHOD(Client, "body data extends the idle timeout") {
 
 TEST_CASE_METHOD(Client, "a large body is returned in parts of bounded size") {
     const std::size_t total = 20U << 20;
+    const bool in_chunks = GENERATE(false, true);
+    // The time limit for the head is already running, and building the payload is slow under a sanitizer.
+    receive(in_chunks ? chunked : length(total));
     std::string payload(total, '\0');
     for (std::size_t i = 0; i < total; ++i) payload[i] = static_cast<char>(i * 31 / 7);
-    const bool in_chunks = GENERATE(false, true);
     std::string message = payload;
     if (in_chunks) {
         message = fmt::format("A00000\r\n{}\r\nA00000\r\n{}\r\n0\r\n\r\n", payload.substr(0, total / 2),
                               payload.substr(total / 2));
     }
-    receive(in_chunks ? chunked : length(total));
     const std::jthread sender([&] { peer.send(message); });
     const auto body = read_body();
     CHECK(!body.error);
