@@ -18,14 +18,8 @@ if(CMAKE_CROSSCOMPILING_EMULATOR)
   set(emulator "\"${CMAKE_CROSSCOMPILING_EMULATOR}\"")
 endif()
 
-# With a relative path, `oncegate check` would find the service's store only from the service's working directory.
-set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS config/sidecar.yaml)
-file(READ ${PROJECT_SOURCE_DIR}/config/sidecar.yaml configuration)
-string(REPLACE ":-oncegate.db" ":-/var/lib/oncegate/oncegate.db" configuration "${configuration}")
-file(WRITE ${PROJECT_BINARY_DIR}/package/oncegate.yaml "${configuration}")
-
 install(FILES ${CMAKE_CURRENT_LIST_DIR}/oncegate.service DESTINATION lib/systemd/system)
-install(FILES ${PROJECT_BINARY_DIR}/package/oncegate.yaml DESTINATION /etc/oncegate)
+install(FILES config/sidecar.yaml RENAME oncegate.yaml DESTINATION /etc/oncegate)
 install(FILES config/oncegate.yaml config/quickstart.yaml config/sidecar.yaml config/sidecar-postgresql.yaml config/edge.yaml
     DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
 install(DIRECTORY deploy/gateways DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)

@@ -13,6 +13,7 @@ import tempfile
 import unittest
 
 import pytest
+import yaml
 
 from tests.deploy.documents import project_version, repo_path
 from tests.harness.programs import run
@@ -36,8 +37,6 @@ test "$(state)" = installed
 test -f /usr/share/man/man1/oncegate.1.gz
 for file in /etc/oncegate/oncegate.yaml /usr/share/doc/oncegate/examples/*.yaml; do oncegate check -c "$file"; done
 if systemctl is-active oncegate; then exit 1; fi
-env -C /root oncegate check -c /etc/oncegate/oncegate.yaml 2>&1 | tee /tmp/notices
-if grep 'would not start' /tmp/notices; then exit 1; fi
 
 : while the port is in use, systemd restarts the service beyond the default start limit
 mkdir -p /run/systemd/system/oncegate.service.d
@@ -59,8 +58,11 @@ setpriv --reuid=daemon curl -sS http://127.0.0.1:9901/v1/records | grep -F admin
 systemctl reload oncegate
 grep -E '^(Uid|CapBnd|NoNewPrivs|Seccomp):' "/proc/$(systemctl show -p MainPID --value oncegate)/status" | tr '\t' ' ' >/shared/privileges
 
-: check compares a change with the store of the service, whatever the working directory is
+: check compares a change with the store of the service in its directory, and with an absolute path in any directory
 sed 's/preset: lenient/&, key: { from: "header:X-Other" }/' /etc/oncegate/oncegate.yaml >/tmp/changed.yaml
+if env -C /var/lib/oncegate oncegate check -c /tmp/changed.yaml 2>/tmp/errors; then exit 1; fi
+grep abandon_keys /tmp/errors
+sed -i 's#url: sqlite:.*#url: sqlite:/var/lib/oncegate/oncegate.db#' /tmp/changed.yaml
 if env -C /root oncegate check -c /tmp/changed.yaml 2>/tmp/errors; then exit 1; fi
 grep abandon_keys /tmp/errors
 
@@ -143,6 +145,13 @@ class Package(unittest.TestCase):
         self.assertEqual(files - documents - runtime, {"/usr/bin/oncegate", "/usr/lib/systemd/system/oncegate.service",
                                                        "/etc/oncegate/oncegate.yaml", "/usr/share/man/man1/oncegate.1.gz"})
         self.assertLessEqual({"/usr/share/doc/oncegate/README.md", "/usr/share/doc/oncegate/deploy/docs/README.md"}, documents)
+
+    def test_configuration_names_the_same_store_in_every_release(self):
+        """dpkg replaces an unchanged file without asking, and retries would execute again with another store."""
+        root = f"{self.directory}/configuration"
+        run("dpkg-deb", "-x", self.path, root)
+        with open(f"{root}/etc/oncegate/oncegate.yaml", encoding="utf-8") as file:
+            self.assertEqual(yaml.safe_load(file)["store"]["url"], "sqlite:${ONCEGATE_DB:-oncegate.db}")
 
     def test_extracted_program_loads_only_its_own_libraries_and_those_of_packages(self):
         """The machine that installs the package does not have the compiler's runtime."""
