@@ -65,7 +65,7 @@ groups:
         # A record with an operation ID does not count, because a retry resolves it. The last condition applies only
         # while the records cannot be counted, because an outcome probe may have resolved those requests since.
         expr: |
-          max(oncegate_blocked_keys) > 0 or max(oncegate_dead_letters) > 0
+          max(oncegate_blocked_keys) > 0
             or (sum(increase(oncegate_requests_total{outcome="outcome_unknown"}[15m])) > 0
               unless max(oncegate_blocked_keys))
         for: 10m
@@ -144,6 +144,15 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Messages on route {{ $labels.route }} became dead letters and will not be retried"
+          runbook: deploy/docs/how-to/resolve.md#dead-letters
+
+      - alert: OncegateDeadLetters
+        # This alert lasts until the dead letters are gone. The previous one reports new ones while it is silenced.
+        expr: max(oncegate_dead_letters) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Some acknowledged messages are not delivered, and will expire
           runbook: deploy/docs/how-to/resolve.md#dead-letters
 
       - alert: OncegateQueueNotDraining

@@ -112,12 +112,12 @@ Ending ending_for(const Finished& finished, const UpstreamResult& result) {
 }
 
 std::optional<store::Schedule> next_delivery(const core::Policy& policy, const core::Fingerprint& stored,
-                                             const Finished& finished, std::uint32_t attempts) {
+                                             const Finished& finished, std::uint32_t attempts, bool is_last) {
     using Kind = core::RetryDecision::Kind;
     const auto decision = core::decide_retry(policy, stored, finished.disposition, attempts, finished.retry_after);
     if (decision.kind == Kind::done) return std::nullopt;
     store::Schedule schedule{decision.pause, finished.cause, core::dequeue_count_after(policy, attempts)};
-    if (decision.kind == Kind::dead_letter) {
+    if (decision.kind == Kind::dead_letter || is_last) {
         schedule.after = std::nullopt;
         schedule.maybe_executed = finished.disposition == Disposition::unknown || finished.reports_commit;
     }
@@ -147,6 +147,8 @@ proxy::Rejection UpstreamResult::error() const {
                             "The request was not forwarded because the state of its idempotency key could not be "
                             "confirmed. Retry with the same key.");
 }
+
+core::Cause UpstreamResult::cause() const { return core::cause_of(outcome_of(*this)); }
 
 Attempt::Attempt(Engine& engine, Claim claim, std::chrono::milliseconds lease, core::Fingerprint fingerprint,
                  SingleFlight::Leader leader, async::KeyedLimiter::Permit permit)
@@ -223,9 +225,10 @@ Task<Finished> Attempt::finish(const proxy::RouteContext& request, UpstreamResul
     if (const auto bytes = stored_response_bytes(result, finished.disposition); bytes > 0)
         engine_.shared.storage.add(record_storage_.client, with_page_overhead(bytes), request.route.policy->ttl);
     if (delivery_ > 0) {
-        const auto delivery = core::end_delivery(delivery_, finished.cause, result.is_withheld);
+        const auto delivery = core::end_delivery(*request.route.policy, delivery_, finished.cause, result.is_withheld);
         finished.cause = delivery.cause;
-        finished.schedule = next_delivery(*request.route.policy, fingerprint_, finished, delivery.attempts);
+        finished.schedule =
+            next_delivery(*request.route.policy, fingerprint_, finished, delivery.attempts, is_last_delivery_);
     }
     auto ending = ending_for(finished, result);
     auto pending = result.failure ? nullptr : result.response->take_pending();

@@ -25,6 +25,8 @@ struct UpstreamResult {
     static UpstreamResult buffered(const proxy::RouteContext& request, codec::BufferedResponse response);
     /// Returns the error that reports `failure` to the client.
     proxy::Rejection error() const;
+    /// Returns the upstream's status or failure.
+    core::Cause cause() const;
 };
 
 /// How an attempt ended.
@@ -66,6 +68,8 @@ class Attempt {
     /// Declares that this is the proxy's attempt `number` to deliver the stored request, so that finish() also
     /// schedules the next one.
     void mark_delivery(std::uint32_t number) { delivery_ = number; }
+    /// Makes finish() create a dead letter instead of scheduling another delivery.
+    void stop_retries() { is_last_delivery_ = true; }
     const core::Fingerprint& fingerprint() const { return fingerprint_; }
     /// Returns the ID that every attempt of this record sends, or an empty string.
     std::string operation_id() const;
@@ -121,6 +125,7 @@ class Attempt {
     async::KeyedLimiter::Permit permit_;
     bool is_acknowledged_ = false;
     std::uint32_t delivery_ = 0;  ///< Zero for the attempt of a client.
+    bool is_last_delivery_ = false;
     std::optional<core::OwnRecord> winner_;
     StorageBudget::Entry record_storage_;
     StorageBudget::Entry request_storage_;

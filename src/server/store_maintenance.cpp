@@ -3,12 +3,15 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <boost/json/object.hpp>
+#include <boost/json/serialize.hpp>
 #include <utility>
 
 #include "base/random_delay.hpp"
 #include "core/credentials/binding.hpp"
 #include "core/record/cause.hpp"
 #include "store/citus/placement.hpp"
+#include "telemetry/logged_labels.hpp"
 
 namespace oncegate::server {
 namespace {
@@ -69,6 +72,7 @@ StoreMaintenance::StoreMaintenance(const config::Config& config, const store::Da
       is_sqlite_(config.store.url.starts_with("sqlite:")),
       metrics_(process.metrics),
       log_(process.log),
+      log_ids_(process.log_ids),
       budget_(process.budget),
       storage_(storage) {
     apply_config(config);
@@ -77,6 +81,7 @@ StoreMaintenance::StoreMaintenance(const config::Config& config, const store::Da
 void StoreMaintenance::apply_config(const config::Config& config) {
     reap_grace_ = reap_grace(config);
     max_size_ = config.store.max_size;
+    logs_labels_ = telemetry::logs_labels(config.log);
 }
 
 void StoreMaintenance::start(async::Services& services, store::Store& requests, store::Store& maintenance) {
@@ -273,11 +278,21 @@ Task<async::NextStep> StoreMaintenance::expire_records(store::Store& store) {
         co_return reap_retry_delay;
     }
     metrics_.reaped += reaped->records;
+    for (const auto& expired : reaped->dead_letters) report_expiry(expired);
     // While the leader's row is locked, any instance expires records, and continues for as long as it finds some.
     is_leader_ = reaped->is_leader || reaped->more;
     if (is_idle() && reaped->records == 0 && !reaped->more) co_return idle_expiry_interval;
     const store::Reaped average{reaped->records / partitions, reaped->more};
     co_return expiry_delay(average, Clock::now() - started, interval);
+}
+
+void StoreMaintenance::report_expiry(const store::ExpiredDeadLetter& expired) {
+    boost::json::object line{{"key_hash", log_ids_.encode_record(expired.id)}, {"route", expired.route}};
+    if (const auto summary = logs_labels_ ? core::decode_summary(expired.summary) : std::nullopt) {
+        auto& labels = line["labels"].emplace_object();
+        for (const auto& label : summary->labels) labels[label.name] = label.value;
+    }
+    log_.warning("dead letter expired without being delivered " + boost::json::serialize(line));
 }
 
 }  // namespace oncegate::server

@@ -54,11 +54,14 @@ class StoreMaintenance {
     void update_storage();
     void report_disk_space(const store::RecordCounts& counts);
     Task<async::NextStep> expire_records(store::Store& store);
+    void report_expiry(const store::ExpiredDeadLetter& expired);
 
     const store::Database& database_;
     const bool is_sqlite_;
     telemetry::Metrics& metrics_;
     telemetry::Logger& log_;
+    const core::LogIdCodec& log_ids_;
+    std::atomic<bool> logs_labels_;
     async::Budget& budget_;
     idempotency::StorageBudget& storage_;
     std::atomic<std::uint64_t> max_size_;

@@ -81,14 +81,16 @@ struct ListDeadLetters {
 };
 
 /// Finds an entity's first queued request for the sort key `sequence`, and for each of the `limit` next keys in
-/// `direction`. With Direction::earlier, it also finds the first dead letter with the key `sequence`. A key that has
-/// only dead letters can count towards `limit`. The output is not sorted.
+/// `direction`. With Direction::earlier, it also finds the first dead letter with the key `sequence`. Keys that have
+/// only dead letters are skipped. The output is not sorted.
 struct FindAdjacentRequests {
     enum class Direction : std::uint8_t { earlier, later };
     RecordId entity{};
     std::string sequence;
     Direction direction = Direction::earlier;
-    std::size_t limit = core::max_compared_values;
+    std::size_t limit = core::queue_front_size;
+    /// With Direction::later, a request with the key `sequence` is found only if it was created after this time.
+    std::int64_t created_after_ms = 0;
     Partition partition{};
     using Output = std::vector<core::FirstMessage>;
     static constexpr std::string_view name = "find_earlier_request";  ///< Dashboards can depend on this label.
@@ -112,7 +114,15 @@ struct LockEntity {
     static constexpr std::string_view name = "lock_entity";
 };
 
-/// Raises the stored sort key of an entity, so that LockEntity rejects older messages for the duration of `retention`.
+/// Reads the stored sort key of an entity. Returns nullopt if the entity has no lock.
+struct ReadSequence {
+    RecordId entity{};
+    using Output = std::optional<std::string>;
+    static constexpr std::string_view name = "read_sequence";
+};
+
+/// Raises the stored sort key of an entity, so that LockEntity rejects older messages. Reap deletes the key after
+/// `retention`, but not while the entity has a stored request.
 /// The lock holder runs this command before it sends a message, so that a crash cannot lose the sort key of a message
 /// that was processed. The command has no effect if the stored sort key is higher.
 struct AdvanceSequence {
@@ -126,7 +136,7 @@ struct AdvanceSequence {
     /// If set, the command has no effect once another record has acquired the lock.
     std::optional<RecordId> holder{};
     struct Output {
-        std::string previous;      ///< The previous sort key. Empty if there was none or it has expired.
+        std::string previous;      ///< The previous sort key. Empty if there was none.
         std::int64_t version = 0;  ///< Identifies this write. Zero if the command had no effect.
     };
     static constexpr std::string_view name = "advance_sequence";
@@ -186,11 +196,22 @@ struct ListRecords {
 inline constexpr std::size_t max_reap_chunks = 64;
 inline constexpr std::size_t max_reap_bytes = 16U << 20;
 
+/// How long Reap postpones the expiry of an entity lock whose entity has a stored request.
+inline constexpr milliseconds needed_lock_retention{3'600'000};
+
+/// A dead letter that Reap has deleted.
+struct ExpiredDeadLetter {
+    RecordId id{};
+    std::string route;
+    std::string summary;  ///< Record::summary.
+};
+
 /// The result of one Reap. A step may delete only chunks and therefore report no records.
 struct Reaped {
     std::size_t records = 0;  ///< Records deleted or converted to tombstones.
     bool more = false;        ///< More work remains, so the caller should run the next step soon.
     bool is_leader = true;    ///< This instance holds the lease for maintenance, on Citus in at least one partition.
+    std::vector<ExpiredDeadLetter> dead_letters{};
 };
 
 /// Deletes up to `limit` expired records, subject to max_reap_chunks and max_reap_bytes. In-flight records, and

@@ -134,7 +134,8 @@ struct StoredRequest {
 
 /// When a stored request is next delivered.
 struct Schedule {
-    /// The delay, or nullopt to make the request a dead letter, which the operator can redeliver until it expires.
+    /// The delay, or nullopt to make the request a dead letter, which the operator can redeliver until it expires. Its
+    /// record is then kept for at least core::dead_letter_retention.
     std::optional<milliseconds> after;
     core::Cause cause;  ///< The result of the last delivery attempt, or why the request waits.
     /// If set, replaces the count that each dequeue increments. See core::delivery_attempts().
@@ -245,7 +246,7 @@ struct MarkUnknown {
     static constexpr std::string_view name = "mark_unknown";
 };
 
-/// Extends the lease to the store's current time plus `lease`.
+/// Extends the lease to the store's current time plus `lease`. The record does not expire earlier as a result.
 struct Renew {
     FencingToken token;
     milliseconds lease{60'000};
@@ -336,6 +337,7 @@ struct Reschedule {
     /// An attempt that has ended keeps the record, so that its late response can still prevent another execution. A
     /// caller that does not own the attempt must set it when it creates or redelivers a dead letter.
     std::optional<OwnerToken> new_owner{};
+    std::optional<std::string> sequence{};  ///< If set, replaces StoredRequest::sequence.
     using Output = WriteResult;
     static constexpr std::string_view name = "reschedule";
 };
@@ -358,6 +360,8 @@ struct DeliveryStatus {
     core::Cause cause;
     bool maybe_executed = false;            ///< Set by the last Schedule.
     std::uint32_t missing_route_count = 0;  ///< Set by the last Schedule.
+    std::optional<RecordId> entity;         ///< Set if the request is ordered.
+    std::string sequence;
 };
 
 struct FindRequest {

@@ -116,6 +116,8 @@ DeliveryStatus read_status(RowReader& row) {
     status.cause = row.cause();
     status.maybe_executed = row.boolean();
     status.missing_route_count = row.count();
+    if (const auto entity = row.bytes(); !entity.empty()) status.entity = to_array<RecordId>(entity);
+    status.sequence = row.bytes();
     return status;
 }
 

@@ -26,7 +26,7 @@ namespace oncegate::store {
 using Call = std::variant<TryClaim, Complete, Release, MarkUnknown, Renew, Lookup, PutChunk, GetChunk, Delete,
                           DequeueDue, FindScanBound, Reschedule, DropRequest, FindRequest, ListDeadLetters,
                           FindAdjacentRequests, LockEntity, AdvanceSequence, ListRecords, Reap, CountRecords,
-                          ReadCounts, ListRoutes, PutRoutes, Probe, FindGuard, SwapGuard, ExtendBlock>;
+                          ReadCounts, ListRoutes, PutRoutes, Probe, FindGuard, SwapGuard, ExtendBlock, ReadSequence>;
 
 template <class C, class... Calls>
 inline constexpr bool is_call_among = (std::is_same_v<C, Calls> || ...);

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "core/record/cause.hpp"
+#include "core/record/dead_letter.hpp"
 #include "store/record_codec.hpp"
 
 namespace oncegate::store {
@@ -31,6 +32,12 @@ std::int64_t expiry_while_open(const StoredRecord& row) {
     return std::max(row.created_ms, row.lease_until_ms) + row.ttl_ms;
 }
 
+/// Returns the expiry time of an open record whose request has just received `schedule`.
+std::int64_t scheduled_expiry(const StoredRecord& row, const Schedule& schedule) {
+    const milliseconds retention = schedule.after ? milliseconds(0) : core::dead_letter_retention;
+    return std::max(expiry_while_open(row), row.lease_until_ms + retention.count());
+}
+
 /// Returns Record::expires_ms for a row with the effective state `state`.
 std::int64_t reported_expiry(const StoredRecord& row, State state) {
     if (is_open(state)) return std::max(row.expires_ms, expiry_while_open(row));
@@ -48,6 +55,8 @@ std::int64_t expiry(const StoredRecord& row) {
     const bool completed_late = row.completed_ms && 2 * (*row.completed_ms - row.created_ms) >= row.ttl_ms;
     return (completed_late ? *row.completed_ms : row.created_ms) + row.ttl_ms;
 }
+
+std::int64_t renewed_expiry(const StoredRecord& row) { return std::max(row.expires_ms, expiry(row)); }
 
 std::int64_t purge_at(const StoredRecord& row) {
     return row.state == State::tombstone ? row.expires_ms : row.expires_ms + row.tombstone_ms;
@@ -92,7 +101,7 @@ StoredRecord begin_attempt(const StoredRecord* previous, ClaimDecision decision,
         ++row.attempt;
         row.owner = claim.owner;
         row.lease_until_ms = now_ms + claim.lease.count();
-        row.expires_ms = expiry(row);
+        row.expires_ms = renewed_expiry(row);
         row.cause = {};
         row.trace = claim.trace;
         return row;
@@ -147,6 +156,7 @@ Transition transition_for(const MarkUnknown& operation, const StoredRecord* row)
 }
 
 StoredRecord marked_unknown(StoredRecord row, const MarkUnknown& operation, std::int64_t now_ms) {
+    const bool keeps_expiry = operation.restore_attempt || row.expires_ms > expiry(row);
     row.state = State::unknown;
     // A schedule can create or remove a dead letter, so the end of the lease must change.
     row.lease_until_ms = operation.schedule && row.lease_until_ms == now_ms ? now_ms + 1 : now_ms;
@@ -156,7 +166,8 @@ StoredRecord marked_unknown(StoredRecord row, const MarkUnknown& operation, std:
         row.attempt = operation.restore_attempt->attempt;
         row.lease_until_ms = operation.restore_attempt->lease_until_ms;
     }
-    row.expires_ms = std::max(expiry(row), operation.restore_attempt ? row.expires_ms : 0);
+    row.expires_ms = operation.schedule ? scheduled_expiry(row, *operation.schedule)
+                                        : std::max(expiry(row), keeps_expiry ? row.expires_ms : 0);
     return row;
 }
 
@@ -201,7 +212,7 @@ bool changes_record(const Reschedule& operation) {
 
 StoredRecord rescheduled(StoredRecord row, const Reschedule& operation, std::int64_t now_ms) {
     row.lease_until_ms = std::max(row.lease_until_ms + 1, now_ms);
-    row.expires_ms = expiry(row);
+    row.expires_ms = scheduled_expiry(row, operation.schedule);
     if (!operation.new_owner || row.state == State::unknown) return row;
     row.cause = {core::Cause::Kind::lease_expired};
     row.state = State::unknown;

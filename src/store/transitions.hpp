@@ -24,7 +24,8 @@ struct StoredRecord {
     std::optional<core::CallerDigest> caller;
     std::int64_t created_ms = 0;
     std::int64_t lease_until_ms = 0;
-    std::int64_t expires_ms = 0;  ///< The result of expiry(), or later for a blocked key; for a tombstone, its end.
+    std::int64_t expires_ms =
+        0;  ///< The result of expiry(), or later for a blocked key or a dead letter; for a tombstone, its end.
     std::int64_t ttl_ms = 0;
     std::int64_t tombstone_ms = 0;  ///< How long the key is retained as a tombstone after the record expires.
     std::optional<std::int64_t> completed_ms;
@@ -41,6 +42,9 @@ std::optional<core::State> effective_state(const StoredRecord& row, std::int64_t
 /// Returns the value that a write must store in `expires_ms` after it has changed the lease or finished the record. A
 /// record that awaits delivery does not expire at that time.
 std::int64_t expiry(const StoredRecord& row);
+
+/// Returns the value of `expires_ms` after a takeover or a renewal, which must not shorten the life of a dead letter.
+std::int64_t renewed_expiry(const StoredRecord& row);
 
 /// Returns the time at which an expired record and its tombstone can be deleted.
 std::int64_t purge_at(const StoredRecord& row);
@@ -101,7 +105,7 @@ Transition transition_for(const Delete& operation, const StoredRecord* row, std:
 
 /// A row of the table of entity locks. An entity without a row has the default values.
 struct StoredLock {
-    std::string sequence;  ///< Empty if it has expired.
+    std::string sequence;
     RecordId holder{};
     bool is_held = false;         ///< The holder is in flight under a valid lease.
     std::int64_t expires_ms = 0;  ///< Every write increases it, so it serves as the version of the row.

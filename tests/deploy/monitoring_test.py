@@ -37,7 +37,7 @@ ALERT_SERIES = {
     "OncegateStoreDiskLow": {f"oncegate_store_free_bytes{{{LABELS}}}": ("200x30", "50x30"),
                              f"oncegate_store_disk_bytes{{{LABELS}}}": ("1000x30", "1000x30")},
     "OncegateRecordsUnreadable": {f'oncegate_store_errors_total{{kind="unreadable",{LABELS}}}': ("5x30", "0x25 1x5")},
-    "OncegateOutcomesUnknown": {"oncegate_blocked_keys": ("0x30", "1x30"), "oncegate_dead_letters": ("0x30", "0x30"),
+    "OncegateOutcomesUnknown": {"oncegate_blocked_keys": ("0x30", "1x30"), "oncegate_dead_letters": ("1x30", "0x30"),
                                 'oncegate_records{state="unknown"}': ("9x30", "9x30")},
     "OncegateRetriesRefused": {f"oncegate_refused_retries_total{{{LABELS}}}": ("0x30", "0x10 1x20"),
                                'oncegate_records{state="unknown"}': ("9x30", "9x30")},
@@ -50,6 +50,7 @@ ALERT_SERIES = {
                           f'oncegate_requests_total{{outcome="forwarded",{LABELS}}}': ("0+100x30", "0+100x30")},
     "OncegateLateCompletion": {f"oncegate_stale_completions_total{{{LABELS}}}": ("5x30", "0x20 1x10")},
     "OncegateMessagesUndelivered": {f'oncegate_deliveries_total{{result="undelivered",{LABELS}}}': ("5x30", "0x20 1x10")},
+    "OncegateDeadLetters": {"oncegate_dead_letters": ("0x30", "1x30"), "oncegate_blocked_keys": ("1x30", "0x30")},
     "OncegateQueueNotDraining": {"oncegate_queued_requests": ("5x30", "5x30"),
                                  f'oncegate_deliveries_total{{result="delivered",{LABELS}}}': ("0+9x30", "5x30")},
     "OncegateEventsRejected": {f"oncegate_event_mismatches_total{{{LABELS}}}": ("5x30", "0x20 1x10")},
@@ -72,7 +73,6 @@ PARTIAL_OUTAGE = {f"oncegate_store_up{{{LABELS}}}": ("1x30", "1x30"),
                   f'oncegate_store_errors_total{{kind="timeout",{LABELS}}}': ("5x30", "0+60x30")}
 UNCOUNTED = {f'oncegate_requests_total{{outcome="outcome_unknown",{LABELS}}}': ("0+1x30", "0+1x30"),
              "oncegate_blocked_keys": ("0x30", "0 stale")}
-DEAD_LETTER = {"oncegate_blocked_keys": ("0x30", "0x30"), "oncegate_dead_letters": ("0x30", "1x30")}
 # The operation of a refused retry has finished, or is still unknown.
 REFUSED_RETRY = {f"oncegate_refused_retries_total{{{LABELS}}}": ("0x10 1x20", "0x10 1x20"),
                  'oncegate_records{state="unknown"}': ("1x15 0x15", "1x30")}
@@ -129,7 +129,7 @@ class Rules(unittest.TestCase):
     def test_each_alert_fires_only_for_unhealthy_series(self):
         self.assertEqual(list(ALERT_SERIES), [rule["alert"] for rule in alerts()])
         others = [("OncegateStoreDown", PARTIAL_OUTAGE), ("OncegateQueueNotDraining", ORPHANED_QUEUE), ("OncegateQueueNotDraining", STALLED_ROUTE),
-                  ("OncegateOutcomesUnknown", DEAD_LETTER), ("OncegateOutcomesUnknown", UNCOUNTED),
+                  ("OncegateOutcomesUnknown", UNCOUNTED),
                   ("OncegateRetriesRefused", REFUSED_RETRY), ("OncegateUpstreamFailing", GATEWAY_OUTAGE),
                   *(("OncegateStoreReplaced", series) for series in (*RESTARTED, NEW_INSTALLATION))]
         tests = [self.case(name, series, firing) for name, series in [*ALERT_SERIES.items(), *others] for firing in (0, 1)]

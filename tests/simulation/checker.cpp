@@ -79,7 +79,7 @@ void check_no_overlap(const Key& key, const Attempt& attempt) {
 /// A route that retries gives up only after a permanent failure, or when its attempts have run out.
 void check_dead_letter(const Key& key) {
     reach(Reached::dead_letter);
-    if (world().final_change || !key.snapshot.record) return;
+    if (world().final_change || !key.snapshot.record || is_dead_letter_for_order(key)) return;
     expect(std::cmp_greater_equal(key.snapshot.record->attempt, world().scenario.max_deliveries) ||
                std::ranges::any_of(key.attempts, &Attempt::has_permanent_failure),
            key.index, "the request became a dead letter before its attempts had run out");
@@ -469,7 +469,7 @@ void Checker::on_execution(Attempt& attempt) {
         expect(is_allowed || first.is_freed, key.index, "invariant 3: the request was executed twice, as {} and {}",
                first.request_id, second.request_id);
     }
-    if (world().scenario.kind == Kind::ordered) check_order(attempt);
+    if (world().scenario.kind == Kind::ordered && !key.may_be_out_of_order) check_order(attempt);
     if (key.previous != nullptr)
         reach(key.previous->needs_slash ? Reached::corrected_path : Reached::followed_redirect);
     attempt.is_executed = true;
@@ -503,11 +503,10 @@ void Checker::check_order(const Attempt& attempt) const {
         for (const auto& earlier : other.attempts) {
             if (!earlier.is_executed || earlier.restores_sequence() || *earlier.sent > *attempt.sent) continue;
             // The order of equal values is defined only if one message was acknowledged before the other arrived.
-            // A dead letter loses its position when it expires, even if a delayed write then restores it.
             const bool arrived_first = key.acknowledged && attempt.record->created < *key.acknowledged &&
-                                       *key.acknowledged < earlier.record->created && !key.has_expired_dead_letter;
+                                       *key.acknowledged < earlier.record->created;
             const bool is_older = key.sequence < other.sequence || (key.sequence == other.sequence && arrived_first);
-            const bool is_remembered = *attempt.sent < earlier.claimed + scenario.ttl;
+            const bool is_remembered = attempt.record->created < earlier.claimed + scenario.ttl;
             expect(!is_older || !is_remembered, all_keys, "{} (sequence {}) was executed after {} (sequence {})",
                    key.name, key.sequence, other.name, other.sequence);
         }

@@ -153,13 +153,11 @@ struct Key {
     int forwarded_writes = 0;
     std::set<std::string> results;  ///< The different recorded responses that clients have received.
     std::optional<Time> acknowledged;
-    Time queued_since{};               ///< When the stored request was last queued or marked as a dead letter.
     Time dead_letter_since{};          ///< When the stored request last became a dead letter.
     Time pending_until = Time::min();  ///< The time of the latest write that found the request queued or held.
     bool has_unstorable_response = false;
     bool is_discarded = false;
-    bool has_failed_attempt = false;
-    bool has_expired_dead_letter = false;
+    bool may_be_out_of_order = false;  ///< The operator has allowed a redelivery out of order.
 
     bool has_unknown_outcome() const { return std::ranges::any_of(records, &RecordLife::was_unknown); }
     bool is_forwarded_always() const { return route == observed_route; }

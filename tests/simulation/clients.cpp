@@ -43,6 +43,11 @@ void change_record(Key& key, const std::string& record) {
     if (call.action == "release") body += R"(,"state":)" + state;
     if (call.action == "redeliver") call.allows_duplicate = chance(30) || !world().injects(100);
     if (call.allows_duplicate) body += R"(,"maybe_executed":true)";
+    const bool is_passed = json_member(record, "passed") == "true";
+    if (call.action == "redeliver" && is_passed && (chance(30) || !world().injects(100))) {
+        key.may_be_out_of_order = true;
+        body += R"(,"out_of_order":true)";
+    }
     if (call.action == "resolve") {
         const auto& response = world().checker.add_response(key.index, key.records.back().caller, 200);
         body += fmt::format(R"(,"status":200,"headers":{{"X-Response":"{}"}},"body_text":"{}")", response.index,

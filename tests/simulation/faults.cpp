@@ -10,6 +10,7 @@
 #include "core/policy/presets.hpp"
 #include "core/policy/problem.hpp"
 #include "core/record/block.hpp"
+#include "core/record/dead_letter.hpp"
 #include "core/record/decide.hpp"
 #include "core/record/entity_queue.hpp"
 #include "core/record/guard.hpp"
@@ -324,10 +325,21 @@ WRAP("_ZN8oncegate4core13find_positionESt4spanIKNS0_12FirstMessageELm18446744073
     std::vector<FirstMessage> changed(earlier.begin(), earlier.end());
     if (active_fault == "lower-value-overtaken")
         std::erase_if(changed, [&](const FirstMessage& message) { return message.sequence != sequence; });
-    if (active_fault == "failed-value-holds-newer") {
-        for (auto& message : changed) message.cause = Cause::Kind::none;
-    }
+    if (active_fault == "failed-message-passed")
+        std::erase_if(changed, [](const FirstMessage& message) { return message.cause == Cause::Kind::status; });
     return real_find_position(changed, sequence, created_ms);
+}
+
+WRAP("_ZN8oncegate4core17needs_order_checkENS0_5Cause4KindE", bool, needs_order_check, Cause::Kind cause) {
+    return active_fault != "passed-message-discarded" && real_needs_order_check(cause);
+}
+
+// clang-format off
+WRAP("_ZN8oncegate4core11is_rejectedERKNS0_13CompleterRuleERKNS0_5CauseEjNSt6chrono8durationIlSt5ratioILl1ELl1000EEEE",
+     bool, is_rejected, const CompleterRule& rule, const Cause& cause, std::uint32_t attempt, milliseconds age) {
+    // clang-format on
+    if (active_fault == "outage-rejects-message" && cause.status == 401) return age > 2 * rule.max_backoff;
+    return active_fault != "rejected-message-holds-up" && real_is_rejected(rule, cause, attempt, age);
 }
 
 WRAP("_ZN8oncegate4core13plan_wake_upsESt6vectorINS0_12FirstMessageESaIS2_EEl", std::vector<WakeUp>, plan_wake_ups,

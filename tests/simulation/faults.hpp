@@ -130,7 +130,10 @@ inline constexpr auto faults = std::to_array<Fault>({
     {"after-commit-ignored", Kind::retry, "invariant", has_receipts},
     {"lower-value-overtaken", Kind::ordered, "arrived in order"},
     {"lower-value-overtaken", Kind::examples, "requests, not 5"},
-    {"failed-value-holds-newer", Kind::examples, "received 0 requests, not 1"},
+    {"failed-message-passed", Kind::ordered, "arrived in order", has_failures},
+    {"passed-message-discarded", Kind::examples, "the condition is false"},
+    {"outage-rejects-message", Kind::examples, "the condition is false"},
+    {"rejected-message-holds-up", Kind::examples, "the condition is false"},
     {"front-keeps-long-delay", Kind::examples, "received 0 requests, not 1"},
     {"redelivery-loses-attempt", Kind::examples, "received 3 requests, not 4"},
     // This bug restores the delivery of 1.2.0. Both the checker and an example must find it.

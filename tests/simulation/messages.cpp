@@ -9,20 +9,29 @@ namespace {
 
 bool is_dead_letter(const Snapshot& snapshot) { return snapshot.request == Snapshot::Request::dead_letter; }
 
+/// Returns true if an attempt for a newer message of the entity of `key` may have been sent, or may be about to be.
+bool may_be_passed(const Key& key) {
+    const auto may_be_sent = [&](const Attempt& attempt) {
+        return (attempt.sent || !attempt.is_superseded || !attempt.instance->is_undisturbed_since(attempt.claimed)) &&
+               attempt.record != &key.records.back();
+    };
+    return world().scenario.kind == Kind::ordered && std::ranges::any_of(world().checker.keys, [&](const Key& other) {
+               return other.entity == key.entity && other.sequence >= key.sequence &&
+                      std::ranges::any_of(other.attempts, may_be_sent);
+           });
+}
+
 /// Returns true if the request is queued, or is a dead letter that only an operator may send again.
-bool is_pending(const Snapshot& snapshot) {
+bool is_pending(const Key& key, const Snapshot& snapshot) {
     return snapshot.request == Snapshot::Request::queued ||
-           (snapshot.maybe_executed && !world().scenario.allows_duplicates());
+           (snapshot.maybe_executed && !world().scenario.allows_duplicates()) ||
+           (is_dead_letter(snapshot) && may_be_passed(key));
 }
 
 /// Returns true if the stored request of `previous` is absent from `current`.
 bool is_removed(const Snapshot& previous, const Snapshot& current) {
     return previous.request != Snapshot::Request::none &&
            (current.request == Snapshot::Request::none || current.record->created_ms != previous.record->created_ms);
-}
-
-bool is_expired_dead_letter(const Key& key, const Snapshot& snapshot) {
-    return is_dead_letter(snapshot) && now() >= key.dead_letter_since + world().scenario.ttl - rounding;
 }
 
 /// Returns true if the operator has requested `action` for exactly the record, attempt and state of `claimed`.
@@ -46,12 +55,6 @@ bool may_remove(const Key& key, const Snapshot& previous, std::string_view call)
     return key.snapshot.has_state(core::State::not_replayable) || is_requested(key, previous, "resolve");
 }
 
-bool shows_failed_attempt(const core::Cause& cause) {
-    using enum core::Cause::Kind;
-    return cause.is_response() || cause.is_timeout() || cause.kind == unreachable || cause.kind == pool_full ||
-           cause.kind == broken;
-}
-
 /// Conditional writes compare only the record, so it must change whenever a dead letter is created or queued.
 void check_fence(const Key& key, const core::Record& previous) {
     const auto& current = *key.snapshot.record;
@@ -60,6 +63,8 @@ void check_fence(const Key& key, const core::Record& previous) {
            is_dead_letter(key.snapshot) ? "created" : "queued");
     expect(current.expires_ms >= store_time_ms() + current.ttl_ms, key.index,
            "a write created or queued a dead letter without restarting the ttl of its record");
+    expect(!is_dead_letter(key.snapshot) || current.expires_ms >= store_time_ms() + std::chrono::days(30) / 1ms,
+           key.index, "a dead letter expires within 30 days");
 }
 
 }  // namespace
@@ -67,16 +72,9 @@ void check_fence(const Key& key, const core::Record& previous) {
 void check_message_write(Key& key, const Snapshot& previous, std::string_view call) {
     const auto& current = key.snapshot;
     const bool is_async = world().scenario.is_async();
-    if (is_pending(previous)) key.pending_until = now();
-    if (current.request != Snapshot::Request::none) {
-        if (current.request != previous.request || is_removed(previous, current)) key.queued_since = now();
-        if (shows_failed_attempt(current.record->cause)) key.has_failed_attempt = true;
-    }
+    if (is_pending(key, previous)) key.pending_until = now();
     if (is_removed(previous, current)) {
-        const bool has_expired = !current.is_finished() && is_expired_dead_letter(key, previous);
-        if (has_expired) key.has_expired_dead_letter = true;
-        expect(!is_async || has_expired || may_remove(key, previous, call), key.index,
-               "a message was lost in the write {}", call);
+        expect(!is_async || may_remove(key, previous, call), key.index, "a message was lost in the write {}", call);
     } else if (previous.request != Snapshot::Request::none && previous.request != current.request) {
         check_fence(key, *previous.record);
         if (is_dead_letter(current)) key.dead_letter_since = now();
@@ -88,14 +86,14 @@ void check_message_write(Key& key, const Snapshot& previous, std::string_view ca
 }
 
 void check_message_remains(const Key& key, const Snapshot& current) {
-    if (!world().scenario.is_async() || !is_removed(key.snapshot, current)) return;
-    expect(is_expired_dead_letter(key, key.snapshot), key.index, "a message was lost after its last write");
+    expect(!world().scenario.is_async() || !is_removed(key.snapshot, current), key.index,
+           "a message was lost after its last write");
 }
 
 void check_message_is_stored(const Key& key, const ClientRequest& request) {
     const bool was_finished =
         std::ranges::any_of(key.records, [](const auto& record) { return bool(record.finished); });
-    expect(was_finished || key.pending_until >= request.started || is_pending(key.snapshot), key.index,
+    expect(was_finished || key.pending_until >= request.started || is_pending(key, key.snapshot), key.index,
            "{} was acknowledged, but its message was not queued", request.id.text());
 }
 
@@ -111,16 +109,27 @@ void check_entity_is_idle(const Key& key) {
 }
 
 void check_was_not_overtaken(const Key& key) {
+    const auto& record = key.records.back();
     const auto precedes_arrival = [&](const Attempt& attempt) {
         const bool may_be_sent = attempt.sent || !attempt.instance->is_undisturbed_since(attempt.claimed);
-        return may_be_sent && attempt.claimed <= key.queued_since && attempt.record != &key.records.back();
+        return may_be_sent && attempt.claimed <= record.created && attempt.record != &record;
     };
     for (const auto& other : world().checker.keys) {
         if (other.entity != key.entity || other.sequence < key.sequence) continue;
-        if (other.sequence == key.sequence && other.has_failed_attempt) return;
         if (std::ranges::any_of(other.attempts, precedes_arrival)) return;
     }
-    fail_run(all_keys, fmt::format("{} arrived in order and has not failed, but was discarded", key.name));
+    fail_run(all_keys, fmt::format("{} arrived in order, but was discarded", key.name));
+}
+
+bool is_dead_letter_for_order(const Key& key) {
+    const auto& record = key.snapshot.record.value();
+    if (record.cause.kind == core::Cause::Kind::passed) return may_be_passed(key);
+    const auto is_later = [&](const Key& other) {
+        return &other != &key && other.entity == key.entity && other.sequence >= key.sequence && !other.records.empty();
+    };
+    // The maximum backoff of every scenario is one second.
+    return world().scenario.kind == Kind::ordered && record.cause.status == 400 &&
+           now() > key.records.back().created + 2s - rounding && std::ranges::any_of(world().checker.keys, is_later);
 }
 
 }  // namespace oncegate::simulation

@@ -9,7 +9,7 @@ namespace oncegate::simulation {
 /// Checks the write `call`, which has changed the store from `previous` to `key.snapshot`, and updates `key`.
 void check_message_write(Key& key, const Snapshot& previous, std::string_view call);
 
-/// Checks that the message of `key` is still in `current`, unless it was a dead letter that has expired.
+/// Checks that the message of `key` is still in `current`. No run lasts until a dead letter expires.
 void check_message_remains(const Key& key, const Snapshot& current);
 
 /// Checks that the message was queued, held or finished at some time between the start of `request` and its
@@ -20,8 +20,10 @@ void check_message_is_stored(const Key& key, const ClientRequest& request);
 /// are a fault of the instance that sent that message, and the end of the ten minutes after `timeouts.response`.
 void check_entity_is_idle(const Key& key);
 
-/// Checks that the discarded message of `key` was queued only after the attempt of a newer one had begun, or that an
-/// attempt for its sequence value has failed.
+/// Checks that the discarded message of `key` arrived only after the attempt of a newer one had begun.
 void check_was_not_overtaken(const Key& key);
+
+/// Returns true if `order` explains the new dead letter of `key`: it was passed, or it was rejected and held up others.
+bool is_dead_letter_for_order(const Key& key);
 
 }  // namespace oncegate::simulation

@@ -42,6 +42,7 @@ bool warning_has_cause(const Instance& instance, std::string_view line) {
     if (says("keys execute again") || says("may receive replays")) return !scenario.omits_scope;
     if (says("key reused after its ttl")) return now() >= scenario.ttl;
     if (says("max_in_flight_per_scope") || says("slow client")) return scenario.has_small_budgets;
+    if (says("has passed it")) return scenario.kind == Kind::ordered;
     if (says("remains a dead letter")) return !scenario.allows_duplicates();
     if (says("without ordering")) return std::ranges::any_of(world().checker.keys, &Key::lacks_sequence);
     if (says("rejected event")) return scenario.is_async();

@@ -34,7 +34,8 @@ void World::run() {
         example::run_outcome_examples();
         example::run_delivery_examples();
         example::run_receipt_examples();
-        return example::run_safe_default_examples();
+        example::run_safe_default_examples();
+        return example::run_dead_letter_examples();  // These come last, because they advance the time by weeks.
     }
     if (scenario.kind == Kind::tokens) return run_tokens();
     scenario.kind == Kind::contention ? contention.start() : start_clients();

@@ -385,6 +385,7 @@ paths:
                 actor: {$ref: "#/components/schemas/Actor"}
                 if: {$ref: "#/components/schemas/Precondition"}
                 maybe_executed: {type: boolean, description: Accepts the risk of executing the request twice.}
+                out_of_order: {type: boolean, description: Also sends an event that a newer one has passed.}
       responses:
         "200": {$ref: "#/components/responses/Change"}
         "409": {$ref: "#/components/responses/Conflict"}
@@ -720,7 +721,7 @@ components:
           enum: [unreachable, pool_full, broken, timeout, status, grpc_status, lease_expired, no_owner, claim_failed,
                  probe_pending, probe_failed, no_store, too_large, superseded, resolved, waiting, next_in_order,
                  sending, no_effect, requeued, busy, backlog, route_missing, unreadable, token_conflict, redelivered,
-                 other, null]
+                 order_check, passed, other, null]
         reason: {type: [string, "null"], description: A description of the cause for people. Its wording can change.}
         attempt: {type: integer, minimum: 1}
         request:
@@ -743,7 +744,7 @@ components:
         trace_id: {type: [string, "null"]}
         delivery:
           type: [object, "null"]
-          required: [attempts, next_attempt_at, cause, reason, maybe_executed, needs_consent]
+          required: [attempts, next_attempt_at, cause, reason, maybe_executed, needs_consent, order]
           properties:
             attempts: {type: integer, description: The attempts that count toward completer.attempts.}
             next_attempt_at: {type: [string, "null"], format: date-time}
@@ -751,6 +752,13 @@ components:
             reason: {type: [string, "null"]}
             maybe_executed: {type: boolean}
             needs_consent: {type: boolean, description: A redelivery is refused unless it sets maybe_executed.}
+            order:
+              type: [object, "null"]
+              required: [entity, position, passed]
+              properties:
+                entity: {type: string, description: Equal for the events that are ordered against each other.}
+                position: {type: string, description: An opaque value that sorts them from the oldest to the newest.}
+                passed: {type: boolean, description: A redelivery is refused unless it sets out_of_order.}
         async: {const: true, description: "Present on a route with delivery: async, where a retry is acknowledged."}
         release_effects:
           type: array

@@ -30,6 +30,12 @@ const release_warnings = {
 const duplicate_warning = 'The upstream may already have executed a selected request whose route allows duplicates, so '
   + 'it is sent in any case.';
 
+/** The boxes of a redelivery, and whether a record needs each of them. */
+const consents = {
+  maybe_executed: ({ delivery }) => delivery.needs_consent,
+  out_of_order: ({ delivery }) => delivery.order?.passed,
+};
+
 function warnings_for(action, records) {
   const allows_duplicate = ({ delivery }) => delivery.maybe_executed && !delivery.needs_consent;
   if (action === 'redeliver' && records.some(allows_duplicate)) return [actions[action].warning, duplicate_warning];
@@ -40,7 +46,9 @@ function warnings_for(action, records) {
 
 function show_warning(dialog, action, records, first_warnings = []) {
   fill($('.warning', dialog), [...first_warnings, ...warnings_for(action, records)].join(' '));
-  $('.check', dialog).hidden = action !== 'redeliver' || !records.some((record) => record.delivery.needs_consent);
+  for (const [name, is_needed] of Object.entries(consents)) {
+    $(`[name=${name}]`, dialog).closest('label').hidden = action !== 'redeliver' || !records.some(is_needed);
+  }
 }
 
 /**
@@ -61,7 +69,9 @@ async function open_dialog(dialog, is_busy) {
 function read_members(action, record, values) {
   const members = { reason: values.reason };
   if (action === 'release') members.state = record.state;
-  if (action === 'redeliver' && values.maybe_executed) members.maybe_executed = true;
+  for (const name of Object.keys(consents)) {
+    if (action === 'redeliver' && values[name]) members[name] = true;
+  }
   if (action === 'resolve') {
     const headers = values.type ? [['Content-Type', values.type]] : [];
     for (const line of values.headers.split('\n').filter((text) => text.trim())) {
@@ -126,6 +136,12 @@ function is_eligible(action, record, filter) {
   return record.state === 'unknown' || filter.get('state') === record.state;
 }
 
+/** Sorts the events of each entity from the oldest to the newest, so that a redelivered event passes none of them. */
+function sort_by_position(records) {
+  const position = ({ delivery }) => delivery.order?.position ?? '';
+  records.sort((a, b) => Number(position(a) > position(b)) - Number(position(a) < position(b)));
+}
+
 /** Returns whether a condition of a filter has only the stored beginning of a value, as the link of a long label does. */
 const has_incomplete_value = ([name, value]) => ['label', 'search', 'request_id'].includes(name)
   && is_incomplete(name === 'label' ? value.slice(value.indexOf('=') + 1) : value);
@@ -154,6 +170,12 @@ async function show_preview(dialog, action, filter, run) {
   const { records, next } = result;
   if (run.stopped) return [];
   const selected = records.filter((record) => is_eligible(action, record, filter));
+  if (action === 'redeliver') sort_by_position(selected);
+  if (action === 'redeliver' && next && selected.some(({ delivery }) => delivery.order)) {
+    fill($('.result', dialog), `More than ${format_count(bulk_max)} records match, so these events could pass older ones `
+      + 'that are not listed. Use "oncegate keys redeliver", which has no such limit.');
+    return [];
+  }
   const rule = action === 'redeliver' ? 'Only a stored request can be redelivered.'
     : 'A running request is never released. To release a finished, queued or undelivered request, select its state in '
       + 'the State filter. A recorded error has the state Completed.';
@@ -166,8 +188,8 @@ async function show_preview(dialog, action, filter, run) {
       + 'records by their path, use the Path filter instead.',
   ]);
   if (selected.length === 0) return selected;
-  const Result = ({ delivery }) =>
-    make('td.outcome', delivery?.maybe_executed ? 'pending; may have executed' : 'pending');
+  const Result = ({ delivery }) => make('td.outcome', [
+    'pending', delivery?.maybe_executed && '; may have executed', delivery?.order?.passed && '; passed by a newer event']);
   fill($('.scroll', dialog), make_record_table(selected, ['Request', 'Labels', 'State', 'Created'], { Result }));
   show_warning(dialog, action, selected, [...filter].some(has_incomplete_value) ? [incomplete_warning] : []);
   const count = String(selected.length);

@@ -32,10 +32,13 @@ const recorded_error_advice = 'Retries from the same caller receive this error u
   + 'have executed before it failed, so release the key only if the data of your service shows that it did not.';
 const async_advice = 'This route queues its requests, so a retry from the same caller receives the acknowledgment, not '
   + 'the recorded response.';
+const passed_advice = 'A newer event for the same entity has passed this one. Redeliver it out of order if the receiver '
+  + 'still needs it. Otherwise, release it.';
 const discarded_advice = 'The event was discarded instead of being delivered, because a newer one for its entity had '
   + 'been sent.';
 /** The values of `delivery.cause` while a redelivered request has not failed. */
-const pending_causes = ['redelivered', 'sending', 'waiting', 'next_in_order', 'backlog', 'busy', 'requeued'];
+const pending_causes = [
+  'redelivered', 'sending', 'waiting', 'next_in_order', 'backlog', 'busy', 'requeued', 'order_check'];
 
 let wanted_id = null;
 let displayed = null;
@@ -95,6 +98,7 @@ const make_terms = (pairs) => Object.entries(pairs).filter(([, value]) => value 
 function advice_for(record) {
   if (record.async && record.state === 'completed') return async_advice;
   if (record.cause === 'superseded') return discarded_advice;
+  if (record.delivery?.order?.passed) return passed_advice;
   if (has_recorded_error(record)) return recorded_error_advice;
   return record.operation_id && has_unknown_outcome(record) ? receipt_advice : advice[display_state(record)];
 }

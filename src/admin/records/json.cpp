@@ -8,10 +8,12 @@
 #include "base/text/encoding.hpp"
 #include "base/text/time.hpp"
 #include "core/credentials/binding.hpp"
+#include "core/record/dead_letter.hpp"
 #include "core/record/ordering.hpp"
 #include "core/record/retry_schedule.hpp"
 #include "core/record/summary.hpp"
 #include "core/response/server_error.hpp"
+#include "idempotency/delivery/message.hpp"
 
 namespace oncegate::admin {
 
@@ -35,6 +37,13 @@ json::array headers_json(const http::Fields& fields) {
     return pairs;
 }
 
+json::value order_json(const store::DeliveryStatus& request, bool is_passed) {
+    if (!request.entity) return nullptr;
+    return json::object{{"entity", base::to_hex(*request.entity)},
+                        {"position", core::arrival_sort_key(request.sequence, request.created_ms)},
+                        {"passed", is_passed}};
+}
+
 json::value delivery_json(const Record& record, const RecordRoutes& routes, const RecordDetails& details) {
     const auto& request = details.request;
     if (!request) return nullptr;
@@ -45,7 +54,8 @@ json::value delivery_json(const Record& record, const RecordRoutes& routes, cons
                         {"cause", text_or_null(core::cause_name(request->cause.kind))},
                         {"reason", text_or_null(core::cause_text(request->cause))},
                         {"maybe_executed", is_maybe_executed(details)},
-                        {"needs_consent", needs_consent}};
+                        {"needs_consent", needs_consent},
+                        {"order", order_json(*request, details.is_passed)}};
 }
 
 json::value request_json(const std::optional<core::RequestSummary>& summary) {
@@ -214,6 +224,13 @@ Task<store::StoreResult<RecordDetails>> load_details(store::Store& store, const 
         auto request = co_await store.execute(query);
         if (request.has_error()) co_return std::move(request).error();
         if (*request && (*request)->created_ms == record.created_ms) details.request = std::move(*request);
+    }
+    // A request that is in flight can be marked as a dead letter while it is being sent.
+    if (details.request && record.state == State::unknown) {
+        const auto passed = co_await idempotency::is_passed(store, *details.request);
+        if (passed.has_error()) co_return passed.error();
+        details.is_passed = *passed;
+        if (core::may_outlive_receipt(record)) details.request->maybe_executed = true;
     }
     if (full && record.response) {
         auto body = co_await load_body(store, record);

@@ -28,6 +28,7 @@ enum class Detail : std::uint8_t {
 /// Data that is stored separately from the record.
 struct RecordDetails {
     std::optional<store::DeliveryStatus> request;  ///< The status of the stored request, if any.
+    bool is_passed = false;                        ///< It is a dead letter that a newer message has passed.
     std::optional<std::string> body;               ///< The response body, unless it exceeds max_displayed_body.
 };
 

@@ -5,6 +5,7 @@
 
 #include "admin/records/lookup.hpp"
 #include "core/credentials/binding.hpp"
+#include "core/record/dead_letter.hpp"
 #include "core/record/retry_schedule.hpp"
 #include "core/record/summary.hpp"
 #include "routing/selection.hpp"
@@ -45,6 +46,7 @@ bool delivers(const config::Route& route, const core::Record& record) {
 }
 
 bool allows_duplicates(const config::Config& config, const core::Record& record) {
+    if (core::may_outlive_receipt(record)) return false;
     return std::ranges::any_of(config.routes, [&](const config::Route& found) {
         return delivers(found, record) && !core::sends_once(*found.policy, record.fingerprint);
     });

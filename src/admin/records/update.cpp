@@ -14,6 +14,7 @@
 #include "admin/records/lookup.hpp"
 #include "admin/records/routes.hpp"
 #include "admin/records/supplied_response.hpp"
+#include "core/record/dead_letter.hpp"
 #include "core/record/owner_token.hpp"
 #include "idempotency/claim.hpp"
 #include "idempotency/conflict/guard_removal.hpp"
@@ -158,7 +159,7 @@ Precondition read_precondition(JsonBody& body) {
 struct Target {
     Record record;
     std::string_view state;  ///< The record's state before the change, as the API reports it.
-    bool maybe_executed = false;
+    RecordDetails details;
 };
 
 /// Claims the key of an `unknown` record on behalf of an operator, so that neither a client's retry nor a late upstream
@@ -203,7 +204,7 @@ Task<Result<Target, AuditResult>> load_target(store::Store& store, core::RecordI
         co_return rejected(412, "precondition failed",
                            fmt::format("The record has changed since it was read. Its state is now {}.", state));
     }
-    co_return Target{record, state, is_maybe_executed(*details)};
+    co_return Target{record, state, *details};
 }
 
 AuditResult audit_result(const store::StoreResult<WriteResult>& outcome, const Target& target,
@@ -260,17 +261,32 @@ Task<AuditResult> try_resolve(const Services& services, const Target& target, co
     co_return audit_result(outcome, target, "completed");
 }
 
-bool read_allow_duplicate(JsonBody& body) { return body.flag("maybe_executed"); }
+/// The risks that the operator accepts for a redelivery.
+struct Consent {
+    bool duplicate = false;
+    bool out_of_order = false;
+};
+
+Consent read_consent(JsonBody& body) { return {body.flag("maybe_executed"), body.flag("out_of_order")}; }
 
 Task<AuditResult> try_redeliver(const Services& services, const Target& target, const AuditEvent& event,
-                                bool allow_duplicate) {
+                                Consent consent) {
     const auto& record = target.record;
     if (record.state != State::unknown) co_return state_conflict(record);
-    if (target.maybe_executed && !allow_duplicate && !allows_duplicates(*services.status.config(), record)) {
-        co_return rejected(409, "may have been executed",
-                           "The last attempt may have been executed, and the route does not allow duplicates "
-                           "(unknown_outcome: hold). Verify that the upstream did not execute the request, then "
-                           "retry with \"maybe_executed\": true or --allow-duplicate.");
+    if (is_maybe_executed(target.details) && !consent.duplicate &&
+        !allows_duplicates(*services.status.config(), record)) {
+        co_return rejected(
+            409, "may have been executed",
+            fmt::format("The request may have been executed, and {}. Verify that the upstream did not execute it, "
+                        "then retry with \"maybe_executed\": true or --allow-duplicate.",
+                        core::may_outlive_receipt(record)
+                            ? "it is so old that the service may have deleted its receipt"
+                            : "the route does not allow duplicates (unknown_outcome: hold)"));
+    }
+    if (target.details.is_passed && !consent.out_of_order) {
+        co_return rejected(409, "passed",
+                           "A newer event for the same entity was sent, so this one could overwrite its state. If the "
+                           "receiver still needs the event, retry with \"out_of_order\": true or --out-of-order.");
     }
     const auto delivers_record = [&](const config::Route& route) { return delivers(route, record); };
     if (std::ranges::none_of(services.status.config()->routes, delivers_record)) {
@@ -285,6 +301,7 @@ Task<AuditResult> try_redeliver(const Services& services, const Target& target, 
     reschedule.schedule.after = std::chrono::milliseconds(0);
     reschedule.schedule.cause = {.kind = core::Cause::Kind::redelivered, .note = event.reason};
     reschedule.schedule.tries = 0;
+    if (target.details.is_passed) reschedule.sequence = core::out_of_order_sequence(target.details.request->sequence);
     const auto outcome = co_await services.store.execute(std::move(reschedule));
     if (outcome.has_value() && *outcome == WriteResult::stale) {
         co_return rejected(409, "no stored request",
@@ -324,7 +341,7 @@ Task<Response> resolve_record(const Request& request) {
 }
 
 Task<Response> redeliver_record(const Request& request) {
-    return update_record<read_allow_duplicate, try_redeliver>(request, "redeliver");
+    return update_record<read_consent, try_redeliver>(request, "redeliver");
 }
 
 }  // namespace oncegate::admin

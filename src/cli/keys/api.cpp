@@ -86,6 +86,7 @@ json::object change_body(const KeysOptions& options, json::object body) {
     body["reason"] = options.reason;
     body["actor"] = options.actor.empty() ? user_name() : options.actor;
     if (options.allow_duplicate) body["maybe_executed"] = true;
+    if (options.out_of_order) body["out_of_order"] = true;
     return body;
 }
 

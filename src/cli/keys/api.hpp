@@ -52,6 +52,7 @@ struct KeysOptions {
     bool dry_run = false;
     std::string confirm;           ///< The confirmation value that a dry run printed.
     bool allow_duplicate = false;  ///< Also redeliver requests that the upstream may already have executed.
+    bool out_of_order = false;     ///< Also redeliver events that a newer one has passed.
 
     // Why a record is being changed and by whom. The server logs both values for auditing.
     std::string reason;
@@ -85,7 +86,7 @@ struct AdminFailure : AdminUnreachable {
 /// Returns the body of a successful response. Throws BadInput or AdminUnreachable for any other response.
 boost::json::object parse_response(const AdminReply& reply);
 
-/// Adds the values of --reason, --actor and --allow-duplicate to the body of a request that changes records.
+/// Adds the values of --reason, --actor and the flags of a redelivery to the body of a request that changes records.
 boost::json::object change_body(const KeysOptions& options, boost::json::object body = {});
 
 /// Returns the response of `GET /v1/incidents`.

@@ -35,15 +35,20 @@ AdminClient::Message change_request(const KeysOptions& options, const Batch& bat
 }
 
 /// Changes the next records after the first `done` concurrently, so that the store can batch their writes. The groups
-/// start small, because a failure such as a wrong token affects a whole group.
+/// start small, because a failure such as a wrong token affects a whole group. A group redelivers at most one event of
+/// each entity, because a newer event could otherwise be sent before the older one is queued.
 std::vector<Result<AdminReply, Error>> change_group(const AdminClient& admin, const KeysOptions& options,
                                                     const Batch& batch, std::size_t done) {
     constexpr std::size_t max_group = 128;
     constexpr std::size_t max_group_bytes = 8U << 20;  // The admin API limits the total size of concurrent requests.
     const auto end = std::min(batch.records.size(), done + std::clamp<std::size_t>(done, 1, max_group));
     std::vector<AdminClient::Message> requests;
-    for (std::size_t i = done, bytes = 0; i < end && bytes < max_group_bytes; ++i)
+    std::set<std::string> entities;
+    for (std::size_t i = done, bytes = 0; i < end && bytes < max_group_bytes; ++i) {
+        const auto* order = batch.action == "redeliver" ? order_of(batch.records[i]) : nullptr;
+        if (order != nullptr && !entities.insert(string_at(*order, "entity")).second) break;
         bytes += requests.emplace_back(change_request(options, batch, i)).body.size();
+    }
     return admin.send_all("POST", requests);
 }
 
@@ -88,6 +93,11 @@ struct BatchProgress {
 };
 
 }  // namespace
+
+const json::object* order_of(const json::value& record) {
+    const auto* order = record.at("delivery").as_object().if_contains("order");
+    return order != nullptr ? order->if_object() : nullptr;
+}
 
 json::object precondition_of(const json::object& record) {
     return {{"state", record.at("state")}, {"attempt", record.at("attempt")}, {"created_at", record.at("created_at")}};

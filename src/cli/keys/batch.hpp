@@ -25,6 +25,9 @@ struct Batch {
     std::string period{};  ///< For a resolution, a text that ends the confirmation value and fixes the searched period.
 };
 
+/// Returns the member `order` of a record that has a stored request, or null if that request is not ordered.
+const boost::json::object* order_of(const boost::json::value& record);
+
 /// Returns the `if` member that restricts a change to the record as it was listed.
 boost::json::object precondition_of(const boost::json::object& record);
 

@@ -22,6 +22,15 @@ namespace {
 
 std::string_view action_name(BulkAction action) { return action == BulkAction::release ? "release" : "redeliver"; }
 
+/// Sorts the events of each entity from the oldest to the newest, so that a redelivered event passes none of the
+/// others.
+void sort_by_position(json::array& records) {
+    std::ranges::stable_sort(records, {}, [](const json::value& record) {
+        const auto* order = order_of(record);
+        return order != nullptr ? std::string_view(order->at("position").as_string()) : std::string_view();
+    });
+}
+
 /// Lists the records to change, without duplicates. By default, a release selects only unknown outcomes, which
 /// have no stored request to lose, and a redelivery selects dead letters and pending retries.
 json::array preview_records(const AdminClient& admin, KeysFilter filter, BulkAction action) {
@@ -42,6 +51,7 @@ json::array preview_records(const AdminClient& admin, KeysFilter filter, BulkAct
         if (!is_release && record.at("delivery").is_null()) continue;  // There is no stored request to resend.
         if (ids.insert(string_at(record, "id")).second) preview.push_back(std::move(value));
     }
+    if (!is_release) sort_by_position(preview);
     return preview;
 }
 
@@ -106,13 +116,22 @@ void print_release_effects(std::ostream& out, const json::array& preview) {
     }
 }
 
-void print_preview(std::ostream& out, const json::array& preview, BulkAction action) {
+void print_preview(std::ostream& out, const json::array& preview, const KeysOptions& options, BulkAction action) {
     out << RecordTable().format(preview) << '\n' << plural(preview.size(), "record") << " selected.\n";
     if (action == BulkAction::release) return print_release_effects(out, preview);
     const auto uncertain = std::ranges::count_if(
         preview, [](const json::value& record) { return record.at("delivery").at("maybe_executed").as_bool(); });
     if (uncertain > 0)
         out << "The upstream may already have executed " << uncertain << " of them.\n" << evidence_advice;
+    const auto passed = std::ranges::count_if(preview, [](const json::value& record) {
+        const auto* order = order_of(record);
+        return order != nullptr && order->at("passed").as_bool();
+    });
+    if (passed > 0) {
+        out << "A newer event has passed " << passed << " of them. "
+            << (options.out_of_order ? "They can overwrite its state in the receiver.\n"
+                                     : "They are skipped, unless you add --out-of-order.\n");
+    }
 }
 
 }  // namespace
@@ -158,7 +177,7 @@ ExitCode change_matching_records(const AdminClient& admin, const KeysOptions& op
                       preview_records(admin, options.filter, action)};
     if (action == BulkAction::release && options.filter.states.empty() && !options.json && options.confirm.empty())
         std::cerr << "Without --state, only unknown outcomes are selected. Dead letters need --state undelivered.\n";
-    const auto describe = [&](std::ostream& out) { print_preview(out, batch.records, action); };
+    const auto describe = [&](std::ostream& out) { print_preview(out, batch.records, options, action); };
     if (options.dry_run) {
         const auto command = batch.records.empty() ? std::string() : confirming_command(options, batch);
         if (options.json) {

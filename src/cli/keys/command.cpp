@@ -395,6 +395,8 @@ void add_keys_command(CLI::App& program, int& exit_code) {
                            "--state undelivered --route hooks --reason 'receiver restored' --dry-run"});
     redeliver.add_flag("--allow-duplicate", options.allow_duplicate,
                        "Also resend requests that may have been executed; check the upstream first");
+    redeliver.add_flag("--out-of-order", options.out_of_order,
+                       "Also resend events that a newer one has passed; they can overwrite its state");
 
     auto& erase =
         add(erase_records, "erase", "Delete the existing records of a scope or route",

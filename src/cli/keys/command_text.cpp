@@ -44,6 +44,7 @@ std::string keys_command(const KeysOptions& options, std::string_view subcommand
     add("--since", options.filter.since);
     add("--until", options.filter.until);
     if (options.allow_duplicate) command += " --allow-duplicate";
+    if (options.out_of_order) command += " --out-of-order";
     if (options.json) command += " --json";
     add("--actor", options.actor);
     add("--reason", options.reason);

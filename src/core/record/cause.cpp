@@ -50,6 +50,9 @@ constexpr auto cause_descriptions = std::to_array<CauseDescription>({
     {Cause::Kind::token_conflict, "token_conflict", "an equal request used the key with another token"},
     {Cause::Kind::redelivered, "redelivered", "redelivery requested by an operator"},
     {Cause::Kind::resent, "resent", "the sender resent the message"},
+    {Cause::Kind::order_check, "order_check",
+     "the request was returned to the delivery queue before its order was checked"},
+    {Cause::Kind::passed, "passed", "a newer message for the same entity has passed it"},
 });
 
 const CauseDescription& description_of(Cause::Kind kind) {

@@ -46,6 +46,8 @@ struct Cause {
         token_conflict,
         redelivered,
         resent,
+        order_check,  ///< Replaces `requeued` and `backlog` while needs_order_check() applies.
+        passed,
     };
     Kind kind = Kind::none;
     int status = 0;  ///< The HTTP status for Kind::status, or the result of grpc_status_code() for Kind::grpc_status.

@@ -13,28 +13,16 @@ constexpr milliseconds max_front_delay{30'000};
 /// The other messages check less often as they age, because the checks of a long queue would otherwise occupy the
 /// store. plan_wake_ups() shortens their delay when they reach the front.
 constexpr milliseconds max_back_delay{600'000};
-/// The number of sequence values at the front of a queue.
-constexpr std::size_t front_size = 4;
-
-/// Returns true if the message waits for its retry, or is being retried. A crash or an error of the store is not a
-/// failure, because it says nothing about the message.
-bool has_failed(const FirstMessage& message) {
-    using enum Cause::Kind;
-    const auto cause = message.cause;
-    return cause == unreachable || cause == pool_full || cause == broken || cause == timeout || cause == status ||
-           cause == grpc_status;
-}
 
 }  // namespace
 
 QueuePosition find_position(std::span<const FirstMessage> earlier, std::string_view sequence, std::int64_t created_ms) {
     QueuePosition position;
     for (const auto& message : earlier) {
-        const bool is_equal = message.sequence == sequence;
-        if (is_equal && message.created_ms >= created_ms) continue;
+        if (message.sequence == sequence && message.created_ms >= created_ms) continue;
         if (message.is_dead_letter) {
             position.follows_dead_letter = true;
-        } else if (is_equal || !has_failed(message)) {
+        } else {
             ++position.ahead;
         }
     }
@@ -42,14 +30,13 @@ QueuePosition find_position(std::span<const FirstMessage> earlier, std::string_v
 }
 
 milliseconds waiting_delay(const QueuePosition& position, milliseconds age) {
-    return std::clamp(age, min_waiting_delay, position.ahead < front_size ? max_front_delay : max_back_delay);
+    return std::clamp(age, min_waiting_delay, position.ahead < queue_front_size ? max_front_delay : max_back_delay);
 }
 
 std::vector<WakeUp> plan_wake_ups(std::vector<FirstMessage> later, std::int64_t now_ms) {
-    std::erase_if(later, has_failed);
     std::ranges::sort(later, {}, &FirstMessage::sequence);
     std::vector<WakeUp> wake_ups;
-    for (auto ahead = std::min(later.size(), front_size); ahead-- > 0;) {
+    for (auto ahead = std::min(later.size(), queue_front_size); ahead-- > 0;) {
         const auto& message = later[ahead];
         if (message.cause != Cause::Kind::waiting) continue;
         if (ahead == 0) {

@@ -1,6 +1,6 @@
 #pragma once
-// Decides which of an entity's queued messages is sent next (the `order` setting). A message waits for the earlier
-// messages with its own sequence value, and for those with a lower value unless an attempt for that value has failed.
+// Decides which of an entity's queued messages is sent next (the `order` setting). A message waits for all queued
+// messages with a lower sequence value, and for the earlier ones with its own. It passes only dead letters.
 
 #include <chrono>
 #include <cstddef>
@@ -15,13 +15,11 @@
 
 namespace oncegate::core {
 
-/// The number of lower or higher sequence values that one decision reads, so that its cost does not grow with the
-/// queue. A message can pass a lower one only if attempts for this many values between them have failed. The lower one
-/// then arrived after those attempts, which would otherwise have waited for it.
-inline constexpr std::size_t max_compared_values = 16;
+/// The number of sequence values at the front of a queue. A decision reads only this many lower or higher values, so
+/// that its cost does not grow with the queue.
+inline constexpr std::size_t queue_front_size = 4;
 
-/// The first queued message, or the first dead letter, of an entity with one sequence value. The other queued messages
-/// with that value wait for the first, so only the first can have failed.
+/// The first queued message, or the first dead letter, of an entity with one sequence value.
 struct FirstMessage {
     RecordId id{};
     std::string sequence;

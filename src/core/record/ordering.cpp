@@ -38,21 +38,43 @@ bool has_form(std::string_view text, std::string_view form) {
                               [](char c, char wanted) { return wanted == '0' ? base::is_digit(c) : c == wanted; });
 }
 
-/// Returns whether newer values of this format sort later byte by byte: a ULID, or text that starts with YYYY-MM-DD.
-bool sorts_bytewise(std::string_view text) {
-    // An hour without its leading zero would sort after 10:00.
-    if (has_form(text.substr(0, 10), "0000-00-00")) return !has_form(text.substr(10, 3), " 0:");
-    return text.size() == 26 && text.starts_with('0') &&
-           text.find_first_not_of("0123456789ABCDEFGHJKMNPQRSTVWXYZ") == std::string_view::npos;
+/// Removes the start of `text` if it has `form`.
+bool consume_form(std::string_view& text, std::string_view form) {
+    if (!has_form(text.substr(0, form.size()), form)) return false;
+    text.remove_prefix(form.size());
+    return true;
 }
 
-/// Returns the sort key of a timestamp whose offset is written as +0200 or +02. As text, such timestamps would be in
-/// the wrong order when daylight saving time ends.
-std::optional<std::string> short_offset_sort_key(std::string_view text) {
-    const auto offset = text.substr(text.find_last_of("+-") + 1);
-    if (offset.size() != 2 && offset.size() != 4) return std::nullopt;
-    text.remove_suffix(offset.size() - 2);
-    return timestamp_sort_key(fmt::format("{}:{:0>2}", text, offset.substr(2)));
+/// A date, an optional time of day with optional seconds, and the text that follows them.
+struct DatedText {
+    std::string_view local_time;
+    std::string_view rest;
+};
+
+std::optional<DatedText> split_dated_text(std::string_view text) {
+    auto rest = text;
+    if (!consume_form(rest, "0000-00-00")) return std::nullopt;
+    const bool has_time = consume_form(rest, "T00:00") || consume_form(rest, "t00:00") || consume_form(rest, " 00:00");
+    if (has_time && consume_form(rest, ":00") && consume_form(rest, ".0")) base::take_while(rest, base::is_digit);
+    return DatedText{text.substr(0, text.size() - rest.size()), rest};
+}
+
+/// Returns the sort key of a time with an offset, which the name of a zone may follow. As text, such times would be in
+/// the wrong order when daylight saving time ends. These are the formats of Ruby, Go and Java:
+///
+///     2027-10-31 02:59:00 +0200    2027-10-31 02:59:00.5 +0200 CEST    2027-10-31T02:59+02:00[Europe/Berlin]
+std::optional<std::string> instant_sort_key(DatedText text) {
+    base::consume(text.rest, ' ');
+    std::string offset(text.rest.substr(0, text.rest.find_first_of(" [")));
+    if (offset.size() == std::string_view("+02").size()) offset += "00";
+    if (offset.size() == std::string_view("+0200").size()) offset.insert(3, ":");
+    const bool lacks_seconds = text.local_time.size() == std::string_view("2027-10-31T02:59").size();
+    return timestamp_sort_key(fmt::format("{}{}{}", text.local_time, lacks_seconds ? ":00" : "", offset));
+}
+
+bool is_canonical_ulid(std::string_view text) {
+    return text.size() == 26 && text.starts_with('0') &&
+           text.find_first_not_of("0123456789ABCDEFGHJKMNPQRSTVWXYZ") == std::string_view::npos;
 }
 
 /// Converts a string to a sequence value. All strings of an unknown format get the same value, because a wrong order
@@ -62,8 +84,11 @@ SortValue text_sequence(std::string_view text) {
         text.remove_prefix(std::min(text.find_first_not_of('0'), text.size() - 1));
         return {SortValue::Kind::digits, number_sort_key(text)};
     }
-    if (auto time = short_offset_sort_key(text)) return {SortValue::Kind::time, std::move(*time)};
-    if (sorts_bytewise(text)) return {SortValue::Kind::text, std::string(text)};
+    const auto dated = split_dated_text(text);
+    if (auto time = dated.and_then(instant_sort_key)) return {SortValue::Kind::time, std::move(*time)};
+    // Any other ending, such as "PM" or "CEST", can make a later time sort first.
+    if (dated ? dated->rest.empty() || dated->rest == " UTC" : is_canonical_ulid(text))
+        return {SortValue::Kind::text, std::string(text)};
     return {SortValue::Kind::unordered, "0"};
 }
 
@@ -123,7 +148,8 @@ Result<SequenceKey, Error> read_sequence_key(const OrderRule& rule, std::string_
     // This label is hashed into stored entity IDs and must not change.
     entity_scope.push_back({"the order of", std::string(route)});
     std::string entity_key{static_cast<char>(sequence->kind), static_cast<char>(entity->kind)};
-    return SequenceKey{make_record_id(entity_scope, entity_key.append(entity->bytes)), std::move(sequence->bytes)};
+    return SequenceKey{make_record_id(entity_scope, entity_key.append(entity->bytes)), std::move(sequence->bytes),
+                       sequence->kind == SortValue::Kind::unordered};
 }
 
 std::string number_sort_key(std::string_view number) {

@@ -23,7 +23,8 @@ struct SequenceKey {
     /// A hash of the entity ID, the route, the scope and the type of the sequence value. Only messages with the same
     /// hash are ordered relative to each other.
     RecordId entity{};
-    std::string sequence;  ///< A bytewise sort key for a number, an RFC 3339 timestamp or any other string.
+    std::string sequence;             ///< A bytewise sort key for a number, a time or any other string.
+    bool has_unknown_format = false;  ///< All such sequence values are equal, so the messages keep their arrival order.
 };
 
 /// Returns a bytewise sort key that orders messages by `sequence` and then by `arrival_ms`, which must not be negative.

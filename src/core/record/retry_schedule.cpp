@@ -57,7 +57,7 @@ std::uint32_t delivery_attempts(const Policy& policy, std::uint32_t dequeue_coun
     using enum Cause::Kind;
     if (dequeues_first_attempt(previous)) return std::min(dequeue_count, attempt - 1);
     // These causes mean that the previous attempt sent nothing.
-    if (dequeue_count == 1 && (previous == requeued || previous == waiting)) return 1;
+    if (dequeue_count == 1 && (previous == requeued || previous == order_check || previous == waiting)) return 1;
     // With asynchronous delivery, the proxy makes the first attempt without dequeuing the request, so add one to
     // `dequeue_count`. Otherwise the first attempt was the client's own request, so subtract one from `attempt`.
     if (policy.delivery == Delivery::async) return std::min(dequeue_count + 1, attempt);
@@ -71,13 +71,15 @@ std::uint32_t dequeue_count_after(const Policy& policy, std::uint32_t attempts) 
 std::uint32_t counted_attempts(Delivery delivery, std::uint32_t dequeue_count, Cause::Kind cause) {
     using enum Cause::Kind;
     // The count is 0 both before and after the first asynchronous attempt. These causes mean that it is still to come.
-    const bool is_unsent = dequeue_count == 0 && (cause == requeued || cause == waiting || cause == next_in_order);
+    const bool is_unsent =
+        dequeue_count == 0 && (cause == requeued || cause == order_check || cause == waiting || cause == next_in_order);
     const bool omits_first = delivery == Delivery::async && !dequeues_first_attempt(cause) && !is_unsent;
     return omits_first ? dequeue_count + 1 : dequeue_count;
 }
 
-DeliveryEnd end_delivery(std::uint32_t attempt, const Cause& cause, bool is_withheld) {
-    if (is_withheld) return {attempt - 1, {Cause::Kind::requeued}};
+DeliveryEnd end_delivery(const Policy& policy, std::uint32_t attempt, const Cause& cause, bool is_withheld) {
+    // The attempt may have marked the request as a dead letter and then lost its lease.
+    if (is_withheld) return {attempt - 1, {policy.order ? Cause::Kind::order_check : Cause::Kind::requeued}};
     return {attempt, cause};
 }
 
@@ -114,7 +116,7 @@ ResendAction decide_resend(const Policy& policy, const Record& record, StoredCop
         // an operator, who may delete it.
         return may_send || copy == StoredCopy::none ? ResendAction::reject : ResendAction::acknowledge;
     }
-    if (may_send) return ResendAction::deliver;
+    if (may_send && copy != StoredCopy::passed) return ResendAction::deliver;
     return copy == StoredCopy::none ? ResendAction::reject : ResendAction::hold;
 }
 

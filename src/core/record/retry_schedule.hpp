@@ -60,7 +60,7 @@ struct DeliveryEnd {
 /// Returns the end of the proxy's attempt number `attempt`, which starts at 1. `is_withheld` means that the request was
 /// not sent because the store did not confirm the claim. Such an attempt does not count, because it says nothing about
 /// the upstream.
-DeliveryEnd end_delivery(std::uint32_t attempt, const Cause& cause, bool is_withheld);
+DeliveryEnd end_delivery(const Policy& policy, std::uint32_t attempt, const Cause& cause, bool is_withheld);
 
 /// The next step after a background delivery attempt.
 struct RetryDecision {
@@ -98,6 +98,7 @@ enum class StoredCopy : std::uint8_t {
     queued,
     not_executed,    ///< A dead letter that the upstream did not execute.
     maybe_executed,  ///< A dead letter that the upstream may have executed.
+    passed,          ///< A dead letter that a newer message has passed.
 };
 
 /// The action for a duplicate on a route with `delivery: async`.

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "base/clock.hpp"
+#include "core/record/dead_letter.hpp"
 #include "core/record/ordering.hpp"
 #include "core/record/retry_schedule.hpp"
 #include "http/routing/rewrite.hpp"
@@ -114,8 +115,7 @@ Task<void> DeliveryJob::run() {
 Task<void> DeliveryJob::run_in_order() {
     if (token_.attempt > 1) {
         // Many messages can become due together, and they must not compete with the first one for the lock.
-        const auto position = co_await find_position();
-        if (position && position->ahead > 0) co_return co_await wait_in_queue(*position);
+        if (co_await wait_if_behind()) co_return;
         // The message may still hold the lock from its previous attempt, so it must not queue behind the others.
         const auto lock = co_await try_lock_entity();
         if (lock != EntityLock::busy) co_return co_await send_in_order(lock);
@@ -129,8 +129,7 @@ Task<void> DeliveryJob::run_in_order() {
         const auto lock = co_await try_lock_entity();
         if (lock != EntityLock::busy) co_return co_await send_in_order(lock);
         if (delay == min_lock_backoff) {
-            const auto position = co_await find_position();
-            if (position && position->ahead > 0) co_return co_await wait_in_queue(*position);
+            if (co_await wait_if_behind()) co_return;
         }
         timer.expires_after(delay);
         co_await engine_.draining.wait(timer);
@@ -140,9 +139,20 @@ Task<void> DeliveryJob::run_in_order() {
 
 Task<void> DeliveryJob::send_in_order(std::optional<EntityLock> lock) {
     if (!lock) co_return co_await postpone();
-    if (*lock == EntityLock::superseded) co_return co_await drop_superseded();
+    if (*lock == EntityLock::superseded)
+        co_return co_await (message_.needs_order_check ? give_up(core::Cause::Kind::passed) : drop_superseded());
+    message_.needs_order_check = false;
     const bool is_next = co_await confirm_turn();
     if (is_next) co_await send();
+}
+
+/// Returns the message to the queue without the entity lock, if it is known to be behind another one.
+Task<bool> DeliveryJob::wait_if_behind() {
+    if (message_.needs_order_check) co_return false;
+    const auto position = co_await find_position();
+    if (!position || position->ahead == 0) co_return false;
+    co_await wait_in_queue(*position);
+    co_return true;
 }
 
 /// Returns the message to the queue unless it is the next one of its entity. Only the result under the entity lock is
@@ -218,7 +228,7 @@ Task<void> DeliveryJob::postpone() {
 
 /// Requests the store's lock on the message's entity (its `order.entity` value). Returns nullopt on a store error.
 Task<std::optional<EntityLock>> DeliveryJob::try_lock_entity() {
-    const auto sort_key = core::arrival_sort_key(content_->sequence, token_.created_ms);
+    const auto sort_key = core::lock_sort_key(content_->sequence, token_.created_ms);
     const store::LockEntity command{entity_of(*content_), sort_key, token_.id, policy_.ttl};
     const auto lock = co_await run_command(command);
     if (!lock) co_return std::nullopt;
@@ -268,6 +278,9 @@ Task<void> DeliveryJob::deliver(Exchange& exchange, http::RequestHead head) {
     auto result = co_await exchange.send();
     if (result.stays_in_flight) co_await read_late_response(request_, attempt, result, WhenPoolFull::keep);
     if (previous_sequence_) co_await undo_sequence(result);
+    if (!content_->entity.empty()) {
+        if (co_await must_give_way(result.cause())) attempt.stop_retries();
+    }
     const auto finished = co_await attempt.finish(request_, result);
     describe_result(info_, result);
     continue_if_timed_out(request_, std::move(attempt), result, finished);
@@ -303,6 +316,16 @@ Task<bool> DeliveryJob::mark_sending() {
     command.schedule.maybe_executed = true;
     const auto marked = co_await call_store(request_, engine_.store, command);
     co_return marked.has_value() && *marked == store::WriteResult::applied;
+}
+
+/// Returns true if the receiver rejects the message, and a later one is waiting for it. Returns false on a store error.
+Task<bool> DeliveryJob::must_give_way(core::Cause cause) {
+    const auto age = std::chrono::floor<milliseconds>(base::SteadyClock::now() - message_.arrived);
+    if (!core::is_rejected(*policy_.completer, cause, message_.attempts, age)) co_return false;
+    const store::FindAdjacentRequests command{entity_of(*content_), content_->sequence, Direction::later, 1,
+                                              token_.created_ms};
+    const auto later = co_await run_command(command);
+    co_return later.has_value() && !later->empty();
 }
 
 /// Restores the entity's sequence value if the attempt had no effect. This needs the entity lock, which the attempt's
@@ -350,7 +373,10 @@ void DeliveryJob::log(DeliveryLabel result) {
 
 Task<void> return_to_queue(QueuedRequest message, std::optional<milliseconds> delay, core::Cause::Kind cause,
                            telemetry::Logger& log) {
+    if (delay && message.needs_order_check) cause = core::Cause::Kind::order_check;
     store::Schedule schedule{delay, {cause}, message.tries_if_unsent};
+    // The write that queued the message again has erased the result of its last attempt.
+    schedule.maybe_executed = cause == core::Cause::Kind::passed;
     schedule.unless_dead_lettered = true;
     const Ending unsent = UnknownOutcome{{cause}, std::move(schedule)};
     const auto written = co_await message.attempt.claim().end(unsent);

@@ -48,6 +48,7 @@ class DeliveryJob {
     Task<void> run_in_order();
     Task<std::optional<core::QueuePosition>> find_position();
     Task<bool> confirm_turn();
+    Task<bool> wait_if_behind();
     Task<void> wait_in_queue(core::QueuePosition position);
     Task<bool> wake(core::WakeUp wake_up);
     Task<std::optional<store::LockEntity::Status>> try_lock_entity();
@@ -55,6 +56,7 @@ class DeliveryJob {
     Task<void> send();
     Task<void> deliver(Exchange& exchange, http::RequestHead head);
     Task<bool> mark_sending();
+    Task<bool> must_give_way(core::Cause cause);
     Task<void> undo_sequence(const UpstreamResult& result);
     void report(const Finished& finished);
     Task<void> give_up(core::Cause::Kind reason);

@@ -1,7 +1,10 @@
 #include "idempotency/delivery/message.hpp"
 
+#include <fmt/format.h>
+
 #include "base/text/ascii.hpp"
 #include "core/policy/grpc.hpp"
+#include "core/record/dead_letter.hpp"
 #include "core/record/retry_schedule.hpp"
 #include "http/field_values.hpp"
 #include "idempotency/store_call.hpp"
@@ -68,6 +71,13 @@ Result<std::shared_ptr<const store::StoredRequest>, proxy::Rejection> make_store
     if (const auto& key = keyed.description.value().sequence) {
         stored->entity.assign(key->entity.begin(), key->entity.end());
         stored->sequence = key->sequence;
+        if (key->has_unknown_format) {
+            request.warn(
+                "message ordering on route",
+                fmt::format("delivering the message in arrival order: the string at {} is not a number, a ULID "
+                            "or a time in a known format",
+                            policy.order->sequence));
+        }
     } else {
         // The body has no usable entity or sequence value. Deliver the message anyway: the route may also receive event
         // types without these values, and webhook senders disable endpoints that keep returning errors.
@@ -103,6 +113,13 @@ bool is_delivery_outdated(const proxy::RouteContext& request, const proxy::Worke
     return false;
 }
 
+Task<store::StoreResult<bool>> is_passed(store::Store& store, const store::DeliveryStatus& status) {
+    if (!status.dead_lettered || !status.entity) co_return false;
+    const auto sent = co_await store.execute(store::ReadSequence{*status.entity});
+    if (!sent) co_return sent.error();
+    co_return sent->has_value() && core::is_passed(**sent, status.sequence, status.created_ms);
+}
+
 Task<Result<bool, core::ProblemKind>> prepare_resend(const proxy::RequestContext& request, store::Store& store,
                                                      const core::RecordId& id, const core::Record& record) {
     // Only a durable claim can finish a record, so a failover cannot lose this message even if it loses the result.
@@ -124,6 +141,12 @@ Task<Result<bool, core::ProblemKind>> prepare_resend(const proxy::RequestContext
         if (*latest && (*latest)->dead_lettered) copy = stored_copy(*latest);
     }
 
+    if (*status && record.state == core::State::unknown) {
+        const auto passed = co_await is_passed(store, **status);
+        if (!passed) co_return core::ProblemKind::store_unavailable;
+        if (*passed) copy = core::StoredCopy::passed;
+    }
+
     const auto action = core::decide_resend(policy, record, copy);
     if (action == core::ResendAction::reject) {
         // The copy is also absent if the delivery has finished since the record was read.
@@ -134,10 +157,11 @@ Task<Result<bool, core::ProblemKind>> prepare_resend(const proxy::RequestContext
     const bool is_lost = !*current || (*current)->state == core::State::tombstone;
     if (is_lost && action != core::ResendAction::deliver) co_return core::ProblemKind::store_unavailable;
     if (action == core::ResendAction::hold) {
-        request.warn("resent message on route",
-                     "the message remains a dead letter because it may have been executed; resolve or redeliver it; "
-                     "key_hash " +
-                         request.info.key_hash);
+        request.warn(
+            "resent message on route",
+            fmt::format("the message remains a dead letter because {}; resolve or redeliver it; key_hash {}",
+                        copy == core::StoredCopy::passed ? "a newer one has passed it" : "it may have been executed",
+                        request.info.key_hash));
     }
     co_return action == core::ResendAction::deliver;
 }

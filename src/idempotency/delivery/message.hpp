@@ -12,6 +12,9 @@ struct QueuedRequest {
     std::shared_ptr<const store::StoredRequest> request;
     std::uint32_t attempts = 1;         ///< The number of background attempts, including this one.
     std::uint32_t tries_if_unsent = 0;  ///< The dequeue count to store if this attempt sends nothing.
+    /// When the request was first stored, on this process's clock, because the wall clock can differ from the store's.
+    base::SteadyClock::time_point arrived = base::SteadyClock::now();
+    bool needs_order_check = false;  ///< See core::needs_order_check().
 };
 
 /// Encodes the request for storage, so that the proxy can send it in the background. Returns null if the body exceeds
@@ -23,6 +26,10 @@ void apply_current_headers(const config::Route& route, http::Fields& fields);
 
 /// Returns true if the route of `request` has other `headers.request`, servers or signature secrets in `latest`.
 bool is_delivery_outdated(const proxy::RouteContext& request, const proxy::WorkerConfig& latest);
+
+/// Returns true if `status` describes a dead letter that a newer message has passed. The arguments must stay valid
+/// until the task ends.
+Task<store::StoreResult<bool>> is_passed(store::Store& store, const store::DeliveryStatus& status);
 
 /// Applies core::decide_resend() to a duplicate of `record`.
 ///

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "core/record/dead_letter.hpp"
 #include "core/record/owner_token.hpp"
 #include "core/record/retry_schedule.hpp"
 
@@ -191,6 +192,7 @@ Task<void> DeliveryScheduler::deliver_new(QueuedRequest message) {
     const auto entity = message.request->entity;
     const auto index = find_delivery_route(*config, route_id);
     auto& held = backlogs_[route_id];
+    message.needs_order_check = !entity.empty() && message.attempt.claim().took_over();
     if (index && held.accepts_new(*config->config().routes[*index].policy, entity, spare_memory())) {
         const DeliveryBacklog::Entry entry(held, entity, charge(*message.request), false);
         co_await run_job(*config, *index, std::move(message));
@@ -239,12 +241,17 @@ Task<void> DeliveryScheduler::deliver_due(store::DueRequest& due) {
     if (!attempt) co_return co_await defer(due, delay_while_busy);
     // The record's cause does not show a redelivery, and a crash replaces it.
     const auto previous = core::dequeues_first_attempt(due.cause) ? core::Cause{due.cause} : record.cause;
-    if (route.policy->lease < visibility_timeout(*config))
-        co_await shorten_visibility(*attempt, route.policy->lease, previous);
+    const bool needs_order_check = !due.request.entity.empty() && core::needs_order_check(due.cause);
+    if (route.policy->lease < visibility_timeout(*config)) {
+        const bool hides_need = needs_order_check && !core::needs_order_check(previous.kind);
+        co_await shorten_visibility(*attempt, route.policy->lease, hides_need ? core::Cause{due.cause} : previous);
+    }
     if (record.awaits_delivery) attempt->mark_acknowledged();
     const auto attempts = core::delivery_attempts(*route.policy, due.tries, attempt->token().attempt, previous.kind);
     auto request = std::make_shared<const store::StoredRequest>(std::move(due.request));
     QueuedRequest message{due.route, std::move(*attempt), std::move(request), attempts, due.tries - 1};
+    message.arrived -= milliseconds(record.now_ms - record.created_ms);
+    message.needs_order_check = needs_order_check;
     co_await run_job(*config, *index, std::move(message));
 }
 

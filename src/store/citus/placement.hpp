@@ -50,6 +50,14 @@ inline std::size_t partition_of(const core::RecordId& id, std::size_t partitions
     return (id[short_id_hash_offset] * 256U + id[short_id_hash_offset + 1]) % partitions;
 }
 
+/// Returns an ID for which partition_of() returns `partition`.
+inline core::RecordId id_in_partition(std::size_t partition) {
+    core::RecordId id{};
+    id[short_id_hash_offset] = static_cast<std::uint8_t>(partition / 256);
+    id[short_id_hash_offset + 1] = static_cast<std::uint8_t>(partition % 256);
+    return id;
+}
+
 /// Both vectors have one element for each partition, and are never empty. The schemas of a store do not change.
 struct Placement {
     std::vector<std::string> schemas;

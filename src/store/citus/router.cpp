@@ -211,6 +211,7 @@ class Router {
             total.records += reaped.records;
             total.more = total.more || reaped.more;
             total.is_leader = total.is_leader || reaped.is_leader;
+            total.dead_letters.append_range(reaped.dead_letters);
             return reaped.records;
         };
         const auto visited = co_await visit_partitions(self, placement, command, self->last_reaped_, add);

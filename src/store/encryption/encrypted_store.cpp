@@ -84,10 +84,13 @@ class EncryptedStore final : public Store {
         if (Record* record = existing_record(outcome)) {
             if (const auto result = open(*record); !result) co_return report(result.error());
             if (std::holds_alternative<ClaimOutcome>(outcome)) record->summary.clear();
-            open_summary(*record);
+            open_summary(record->id, record->summary);
         }
         if (auto* requests = std::get_if<std::vector<DueRequest>>(&outcome)) open(*requests);
         if (auto* page = std::get_if<ListRecords::Page>(&outcome)) open(*page);
+        if (auto* reaped = std::get_if<Reaped>(&outcome)) {
+            for (auto& expired : reaped->dead_letters) open_summary(expired.id, expired.summary);
+        }
         co_return outcome;
     }
 
@@ -123,7 +126,7 @@ class EncryptedStore final : public Store {
     StoreResult<void> open(DueRequest& due);
     void open(std::vector<DueRequest>& requests);
     void open(ListRecords::Page& page);
-    void open_summary(Record& record);
+    void open_summary(const RecordId& id, std::string& summary);
     /// Decrypts the response head and returns a response without a body.
     StoreResult<StoredResponse> open_head(const Record& record);
 
@@ -242,11 +245,11 @@ StoreResult<void> EncryptedStore::open(Record& record) {
 }
 
 /// Decrypts the summary, or removes it if that fails. A record must remain usable without its summary.
-void EncryptedStore::open_summary(Record& record) {
-    if (!record.summary.starts_with(encrypted_request_marker)) return;
-    const auto sealed = std::string_view(record.summary).substr(1);
-    auto plain = cipher().open(request_part(AssociatedData::Kind::summary, record.id), sealed);
-    record.summary = plain ? std::move(*plain) : std::string();
+void EncryptedStore::open_summary(const RecordId& id, std::string& summary) {
+    if (!summary.starts_with(encrypted_request_marker)) return;
+    const auto sealed = std::string_view(summary).substr(1);
+    auto plain = cipher().open(request_part(AssociatedData::Kind::summary, id), sealed);
+    summary = plain ? std::move(*plain) : std::string();
 }
 
 /// Decrypts the response heads of a page. A record that cannot be decrypted is listed without its response. Only the
@@ -254,7 +257,7 @@ void EncryptedStore::open_summary(Record& record) {
 void EncryptedStore::open(ListRecords::Page& page) {
     std::optional<StoreError> first_error;
     for (auto& record : page.records) {
-        open_summary(record);
+        open_summary(record.id, record.summary);
         if (!is_encrypted(record)) continue;
         auto head = open_head(record);
         record.response = head ? std::make_shared<const StoredResponse>(std::move(*head)) : nullptr;

@@ -54,9 +54,7 @@ constexpr ImportTable import_tables[] = {
      "entity_locks",
      {"entity", "holder"},
      {"expires_ms"},
-     "sequence = greatest(current_sequence(t.sequence, t.expires_ms, {now}), "
-     "current_sequence(excluded.sequence, excluded.expires_ms, {now})), "
-     "expires_ms = greatest(t.expires_ms, excluded.expires_ms)"},
+     "sequence = greatest(t.sequence, excluded.sequence), expires_ms = greatest(t.expires_ms, excluded.expires_ms)"},
     // Of two holders, the later one protects the request for longer.
     {"guards",
      "id",
@@ -286,9 +284,7 @@ class Import {
     void write(const ImportTable& table, const std::string& rows) {
         if (table.name == "records") delete_expired(rows);
         const auto given = fmt::format("json_populate_recordset(NULL::{}, $1)", table.name);
-        const auto on_conflict = table.merge.empty()
-                                     ? "NOTHING"
-                                     : "UPDATE SET " + fmt::format(fmt::runtime(table.merge), fmt::arg("now", now_ms_));
+        const auto on_conflict = table.merge.empty() ? "NOTHING" : "UPDATE SET " + std::string(table.merge);
         target_.run(fmt::format("INSERT INTO {} AS t SELECT * FROM {} ON CONFLICT ({}) DO {}", table.name, given,
                                 table.key, on_conflict),
                     rows.c_str(), [](const TextRow&) {});

@@ -75,7 +75,7 @@ struct AddQueries {
     }
     void operator()(const Reschedule& op) const {
         add_schedule(Sql::reschedule, op.id, op.schedule, op.attempt ? std::optional(op.attempt->owner) : std::nullopt,
-                     op.attempt ? op.attempt->lease_until_ms : std::nullopt, op.new_owner);
+                     op.attempt ? op.attempt->lease_until_ms : std::nullopt, op.new_owner, op.sequence);
     }
     void operator()(const DropRequest& op) const {
         queries.push_back(make_query(Sql::delete_orphaned_requests, std::vector{op.id}));

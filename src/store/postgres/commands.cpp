@@ -67,6 +67,12 @@ class PgCommand {
         return convert(database_.query(Sql::list_dead_letters, after, command.limit), all_rows<read_status>);
     }
 
+    Reply run(const ReadSequence& command) {
+        return convert(database_.query(Sql::get_entity_lock, command.entity), [](const PgResult& rows) {
+            return row_count(rows) > 0 ? std::optional(PgRow(rows).text()) : std::nullopt;
+        });
+    }
+
     Reply run(const ListRoutes&) { return convert(database_.query(Sql::list_routes), all_rows<read_stored_route>); }
 
     Reply run(const PutRoutes& command) {

@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "base/clock.hpp"
+#include "store/citus/placement.hpp"
 #include "store/postgres/commands.hpp"
 #include "store/postgres/parameters.hpp"
 #include "store/postgres/rows.hpp"
@@ -53,20 +54,37 @@ bool is_within(milliseconds period, std::int64_t then_ms, std::int64_t now_ms) {
 /// Starts a transaction whose loss in a crash is harmless, because a later step repeats it.
 PgTransaction repeatable_transaction() { return make_transaction(make_query(Sql::commit_asynchronously)); }
 
-/// Deletes the rows of find_expired_locks.sql that are not held.
+/// Returns those of `entities` that have a stored request in any partition.
+Task<StoreResult<std::vector<RecordId>>> find_needed_locks(QueryRunner& database, std::vector<RecordId> entities) {
+    std::vector<RecordId> needed;
+    for (std::size_t partition = 0; partition < database.partition_count(); ++partition) {
+        auto transaction = make_transaction(make_query(Sql::find_needed_locks, entities));
+        const auto found = co_await database.execute(std::move(transaction), id_in_partition(partition));
+        if (!found) co_return found.error();
+        for (auto row : pg_rows(found->front())) needed.push_back(row.id());
+    }
+    co_return needed;
+}
+
+/// Deletes the rows of find_expired_locks.sql that are not held, and postpones those that a stored request needs.
 Task<StoreResult<std::size_t>> delete_locks(QueryRunner& database, std::span<const ScanRow> rows, std::int64_t now_ms) {
+    // Another node may be unavailable. The sweep finds these locks again, and records continue to expire.
+    const auto after_error = [&](const StoreError& error) {
+        return database.partition_count() > 1 ? StoreResult<std::size_t>(rows.size()) : error;
+    };
     std::vector<RecordId> holders;
     for (auto row : rows) holders.push_back(row.rest.id());
     const auto running = co_await find_running_holders(database, holders);
-    // The node of a holder may be unavailable. The sweep finds these locks again, and records continue to expire.
-    if (!running && database.partition_count() > 1) co_return rows.size();
-    if (!running) co_return running.error();
+    if (!running) co_return after_error(running.error());
     std::vector<RecordId> entities;
     for (std::size_t index = 0; index < rows.size(); ++index) {
         if (!std::ranges::contains(*running, holders[index])) entities.push_back(rows[index].id);
     }
     if (entities.empty()) co_return rows.size();
+    const auto needed = co_await find_needed_locks(database, entities);
+    if (!needed) co_return after_error(needed.error());
     auto transaction = repeatable_transaction();
+    transaction.queries.push_back(make_query(Sql::postpone_locks, *needed, now_ms, needed_lock_retention));
     transaction.queries.push_back(make_query(Sql::delete_expired_locks, entities, now_ms));
     const auto deleted = co_await database.execute(std::move(transaction));
     if (!deleted) co_return deleted.error();
@@ -105,7 +123,7 @@ Task<StoreResult<std::size_t>> delete_guards(QueryRunner& database, std::span<co
     co_return rows.size();
 }
 
-/// Deletes the rows of find_expired_records.sql and adds their number to `reaped`. A record with chunks loses some of
+/// Deletes the rows of find_expired_records.sql and adds them to `reaped`. A record with chunks loses some of
 /// them instead, and is not finished.
 Task<StoreResult<std::size_t>> delete_records(QueryRunner& database, std::span<const ScanRow> rows,
                                               std::int64_t cutoff_ms, Reaped& reaped) {
@@ -124,6 +142,7 @@ Task<StoreResult<std::size_t>> delete_records(QueryRunner& database, std::span<c
     auto transaction = repeatable_transaction();
     auto& queries = transaction.queries;
     if (!ids.empty()) {
+        queries.push_back(make_query(Sql::find_expired_dead_letters, ids, cutoff_ms));
         queries.push_back(make_query(Sql::make_tombstones, ids, cutoff_ms));
         queries.push_back(make_query(Sql::delete_expired_records, ids, cutoff_ms));
         queries.push_back(make_query(Sql::delete_orphaned_responses, creation_times));
@@ -135,7 +154,9 @@ Task<StoreResult<std::size_t>> delete_records(QueryRunner& database, std::span<c
     }
     const auto results = co_await database.execute(std::move(transaction));
     if (!results) co_return results.error();
-    if (!ids.empty()) reaped.records += row_count((*results)[1]) + row_count((*results)[2]);
+    if (ids.empty()) co_return finished;
+    for (auto row : pg_rows((*results)[1])) reaped.dead_letters.push_back({row.full_id(), row.text(), row.text()});
+    reaped.records += row_count((*results)[2]) + row_count((*results)[3]);
     co_return finished;
 }
 

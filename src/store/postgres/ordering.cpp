@@ -29,6 +29,7 @@ Task<OrderResults> find_adjacent_requests(QueryRunner& database, const OrderComm
         const bool is_earlier = find.direction == FindAdjacentRequests::Direction::earlier;
         const auto statement = is_earlier ? Sql::find_earlier_requests : Sql::find_later_requests;
         transaction.queries.push_back(make_query(statement, full_id(find.entity), find.sequence, find.limit));
+        if (!is_earlier) transaction.queries.back().parameters.push_back(pg_parameter(find.created_after_ms));
     }
     const auto found = co_await database.execute(std::move(transaction));
     if (!found) co_return OrderResults(commands.size(), found.error());

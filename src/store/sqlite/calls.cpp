@@ -142,7 +142,7 @@ class SqliteCall {
     CallResult run(const Renew& call) {
         return fenced_write(call, [&](SqliteRecord& row) {
             row.stored.lease_until_ms = now_ms_ + call.lease.count();
-            return db_.execute(SqliteSql::renew, row.number, row.stored.lease_until_ms, expiry(row.stored));
+            return db_.execute(SqliteSql::renew, row.number, row.stored.lease_until_ms, renewed_expiry(row.stored));
         });
     }
 
@@ -234,7 +234,7 @@ class SqliteCall {
         const auto found = find(call.id);
         if (!found) return found.error();
         if (transition_for(call, stored_or_null(*found)) == Transition::stale) return WriteResult::stale;
-        const auto changes = reschedule(call.id, call.schedule);
+        const auto changes = reschedule(call.id, call.schedule, call.sequence);
         if (changes && *changes == 0) return WriteResult::stale;
         if (!changes || !changes_record(call)) return applied(changes);
         const auto next = rescheduled((*found)->stored, call, now_ms_);
@@ -259,10 +259,18 @@ class SqliteCall {
     }
 
     CallResult run(const FindAdjacentRequests& call) {
-        const bool is_earlier = call.direction == FindAdjacentRequests::Direction::earlier;
-        const auto statement = is_earlier ? SqliteSql::find_earlier_requests : SqliteSql::find_later_requests;
-        return call_result(
-            db_.query_all(statement, read_first_message, now_ms_, call.entity, Blob{call.sequence}, call.limit));
+        const auto find_with = [&](SqliteSql statement, const auto&... others) {
+            return call_result(db_.query_all(statement, read_first_message, now_ms_, call.entity, Blob{call.sequence},
+                                             call.limit, others...));
+        };
+        if (call.direction == FindAdjacentRequests::Direction::earlier)
+            return find_with(SqliteSql::find_earlier_requests);
+        return find_with(SqliteSql::find_later_requests, call.created_after_ms);
+    }
+
+    CallResult run(const ReadSequence& call) {
+        const auto read = [](RowReader& row) { return row.text(); };
+        return call_result(db_.query_one(SqliteSql::get_entity_lock, read, now_ms_, call.entity));
     }
 
     CallResult run(const LockEntity& call) {
@@ -321,7 +329,7 @@ class SqliteCall {
         if (!reaped) return reaped.error();
         const auto guards = reap_guards(call.limit, cutoff_ms);
         if (!guards) return guards.error();
-        const auto locks = db_.execute(SqliteSql::delete_expired_locks, now_ms_, call.limit);
+        const auto locks = reap_locks(call.limit);
         if (!locks) return locks.error();
         reaped->more = reaped->more || *locks == call.limit || *guards == call.limit;
         return *reaped;
@@ -422,11 +430,11 @@ class SqliteCall {
                            request.acknowledged, Blob{request.entity}, Blob{request.sequence});
     }
 
-    Changes reschedule(const RecordId& id, const Schedule& next) {
+    Changes reschedule(const RecordId& id, const Schedule& next, const std::optional<std::string>& sequence = {}) {
         return db_.execute(SqliteSql::reschedule, now_ms_, id, next.unless_dead_lettered,
                            next.after.value_or(milliseconds(0)).count(), !next.after, core::cause_name(next.cause.kind),
                            next.cause.status, next.cause.note, next.tries, next.maybe_executed,
-                           next.missing_route_count);
+                           next.missing_route_count, sequence.transform([](const auto& key) { return Blob{key}; }));
     }
 
     Changes drop_request(const SqliteRecord& row) {
@@ -500,23 +508,26 @@ class SqliteCall {
         Reaped reaped;
         std::size_t chunks_left = max_reap_chunks;
         std::uint64_t bytes = 0;
+        reaped.more = true;
         for (const auto& [row, row_bytes] : *expired) {
             const auto removal = decide_removal(row.stored, cutoff_ms);
             if (removal == Removal::keep) continue;
-            if (bytes >= max_reap_bytes) return Reaped{reaped.records, true};
+            if (bytes >= max_reap_bytes) return reaped;
             auto changes = db_.execute(SqliteSql::delete_expired_chunks, row.id, chunks_left);
             if (!changes) return changes.error();
             chunks_left -= *changes;
             if (chunks_left == 0) {  // The record may have more chunks.
                 changes = db_.execute(SqliteSql::revoke_expired_attempt, row.number);
                 if (!changes) return changes.error();
-                return Reaped{reaped.records, true};
+                return reaped;
             }
             changes =
                 removal == Removal::remove ? db_.execute(SqliteSql::delete_record, row.number) : make_tombstone(row);
             if (!changes) return changes.error();
             bytes += row_bytes;
             ++reaped.records;
+            if (row.has_request && !row.is_queued)
+                reaped.dead_letters.push_back({row.id, row.stored.route, row.stored.summary});
         }
         reaped.more = expired->size() == limit;
         return reaped;
@@ -534,6 +545,20 @@ class SqliteCall {
             auto changes = row != nullptr && effective_state(*row, now_ms_)
                                ? put_guard({id, guard.nonce, guard, postponed_guard_expiry(purge_at(*row), now_ms_)})
                                : db_.execute(SqliteSql::delete_guard, id);
+            if (!changes) return changes;
+        }
+        return expired->size();
+    }
+
+    /// Deletes or postpones up to `limit` entity locks, and returns their number.
+    Changes reap_locks(std::size_t limit) {
+        const auto read = [](RowReader& row) { return std::pair{row.full_id(), row.boolean()}; };
+        const auto expired = db_.query_all(SqliteSql::find_expired_locks, read, now_ms_, limit);
+        if (!expired) return expired.error();
+        for (const auto& [entity, has_request] : *expired) {
+            auto changes = has_request
+                               ? db_.execute(SqliteSql::postpone_lock, entity, now_ms_ + needed_lock_retention.count())
+                               : db_.execute(SqliteSql::delete_lock, entity);
             if (!changes) return changes;
         }
         return expired->size();

@@ -27,14 +27,11 @@ std::string planned(std::vector<FirstMessage> later) {
 
 }  // namespace
 
-TEST_CASE("a message waits for a lower value unless an attempt for it has failed") {
-    for (const auto cause : {Kind::none, Kind::waiting, Kind::next_in_order, Kind::requeued, Kind::backlog, Kind::busy,
-                             Kind::lease_expired, Kind::redelivered, Kind::resent, Kind::route_missing, Kind::other})
+TEST_CASE("a message waits for a lower value, even after a failure") {
+    for (const auto cause : {Kind::none, Kind::waiting, Kind::lease_expired, Kind::redelivered, Kind::unreachable,
+                             Kind::pool_full, Kind::broken, Kind::timeout, Kind::status, Kind::grpc_status})
         CHECK(find_position(std::vector{first_with('1', cause)}, "2", 50).ahead == 1);
-    for (const auto cause :
-         {Kind::unreachable, Kind::pool_full, Kind::broken, Kind::timeout, Kind::status, Kind::grpc_status})
-        CHECK(find_position(std::vector{first_with('1', cause)}, "2", 50).ahead == 0);
-    CHECK(find_position(std::vector{first_with('2', Kind::status), first_with('1')}, "3", 200).ahead == 1);
+    CHECK(find_position(std::vector{first_with('2', Kind::status), first_with('1')}, "3", 200).ahead == 2);
 }
 
 TEST_CASE("a message waits for an equal value that arrived earlier, even after a failure") {
@@ -58,10 +55,10 @@ TEST_CASE("only the front of a queue checks its position often") {
     CHECK(waiting_delay({4}, 1h) == 10min);
 }
 
-TEST_CASE("the lowest value that has not failed is made due if it is waiting") {
+TEST_CASE("the lowest value is made due if it is waiting") {
     CHECK(planned({}).empty());
-    CHECK(planned({first_with('3', Kind::waiting), first_with('1', Kind::status), first_with('2', Kind::waiting)}) ==
-          "2:0 ");
+    CHECK(planned({first_with('3', Kind::waiting), first_with('2', Kind::waiting)}) == "2:0 ");
+    CHECK(planned({first_with('1', Kind::status), first_with('2', Kind::waiting)}).empty());
     CHECK(planned({first_with('1'), first_with('2', Kind::waiting)}).empty());
 }
 

@@ -111,6 +111,32 @@ TEST_CASE("timestamps with an offset without a colon keep their order when dayli
           sequence_key("1", R"("2027-10-31 02:20:00+05:30")").entity);
 }
 
+TEST_CASE("the default time formats of Ruby, Go and Java are read as instants") {
+    check_ascending({R"("2027-10-31 02:59:00 +0200")", R"("2027-10-31 02:01:00 +0100")"});
+    for (const auto* time : {R"("2027-10-31 02:59:00 +0200")", R"("2027-10-31 02:59:00.000 +02:00")",
+                             R"("2027-10-31 02:59:00 +0200 CEST")", R"("2027-10-30 21:59:00 -0300 -03 m=+0.000012")",
+                             R"("2027-10-31 00:59:00 +0000 UTC")", R"("2027-10-31T02:59:00+02:00[Europe/Berlin]")",
+                             R"("2027-10-31T02:59+02:00")", R"("2027-10-31T00:59Z[UTC]")"}) {
+        INFO(time);
+        const auto expected = sequence_key("1", R"("2027-10-31T00:59:00Z")");
+        CHECK(sequence(time) == expected.sequence);
+        CHECK(sequence_key("1", time).entity == expected.entity);
+    }
+}
+
+TEST_CASE("only a date with an optional 24-hour time and UTC is compared as bytes") {
+    for (const std::string text : {"2027-10-31", "2027-10-31 UTC", "2027-10-31T02:59", "2027-10-31 02:59:00.123456",
+                                   "2027-10-31 02:59:00 UTC"}) {
+        CHECK(sequence('"' + text + '"') == text);
+        CHECK_FALSE(sequence_key("1", '"' + text + '"').has_unknown_format);
+    }
+    for (const std::string text : {"2027-10-31 11:59:00 AM", "2027-10-31 01:00 PM", "2027-10-31 01:00:00 PM +0200",
+                                   "2027-10-31 02:59:00 CEST", "2027-10-31 9:00:00", "2027-10-31-v9", "v9"}) {
+        CHECK(sequence('"' + text + '"') == sequence(R"("v10")"));
+        CHECK(sequence_key("1", '"' + text + '"').has_unknown_format);
+    }
+}
+
 TEST_CASE("a time without the leading zero of its hour is not compared with one that has two digits") {
     CHECK(sequence_key("1", R"("2027-01-01 9:00:00")").entity != sequence_key("1", R"("2027-01-01 10:00:00")").entity);
 }

@@ -67,6 +67,7 @@ TEST_CASE("a resent dead letter is delivered unless that could be a forbidden du
     for (const auto& policy : {retry, hold}) {
         CHECK(decide_resend(policy, record_in(State::unknown), StoredCopy::not_executed) == ResendAction::deliver);
         CHECK(decide_resend(policy, record_in(State::unknown), StoredCopy::queued) == ResendAction::acknowledge);
+        CHECK(decide_resend(policy, record_in(State::unknown), StoredCopy::passed) == ResendAction::hold);
         CHECK(decide_resend(policy, record_in(State::completed), StoredCopy::none) == ResendAction::acknowledge);
         CHECK(decide_resend(policy, record_in(State::in_flight), StoredCopy::queued) == ResendAction::acknowledge);
         CHECK(decide_resend(policy, record_in(State::in_flight), StoredCopy::not_executed) == ResendAction::reject);
@@ -178,16 +179,19 @@ TEST_CASE("the delivery attempt count is bounded by the dequeue count and the at
 
 TEST_CASE("a delivery that is withheld because of the store uses no attempt") {
     const Cause cause{Cause::Kind::timeout};
-    CHECK(end_delivery(3, cause, false).attempts == 3);
-    CHECK(end_delivery(3, cause, false).cause.kind == Cause::Kind::timeout);
-    CHECK(end_delivery(3, cause, true).attempts == 2);
-    CHECK(end_delivery(3, cause, true).cause.kind == Cause::Kind::requeued);
+    auto policy = async_policy(UnknownOutcomeRule::hold);
+    CHECK(end_delivery(policy, 3, cause, false).attempts == 3);
+    CHECK(end_delivery(policy, 3, cause, false).cause.kind == Cause::Kind::timeout);
+    CHECK(end_delivery(policy, 3, cause, true).attempts == 2);
+    CHECK(end_delivery(policy, 3, cause, true).cause.kind == Cause::Kind::requeued);
+    policy.order = OrderRule{"/id", "/at"};
+    CHECK(end_delivery(policy, 3, cause, true).cause.kind == Cause::Kind::order_check);
 }
 
 TEST_CASE("waiting in the queue does not use up an attempt") {
     const auto policy = async_policy(UnknownOutcomeRule::retry);
-    auto previous =
-        GENERATE(Cause::Kind::backlog, Cause::Kind::requeued, Cause::Kind::waiting, Cause::Kind::redelivered);
+    auto previous = GENERATE(Cause::Kind::backlog, Cause::Kind::requeued, Cause::Kind::waiting,
+                             Cause::Kind::redelivered, Cause::Kind::order_check);
     for (std::uint32_t sent = 0; sent < 4; ++sent) {
         CHECK(delivery_attempts(policy, dequeue_count_after(policy, sent) + 1, sent + 9, previous) == sent + 1);
         previous = Cause::Kind::status;

@@ -480,12 +480,15 @@ void order_across_instances() {
     check_received(5);
 }
 
-/// Version 2 does not wait for the retry of version 1.
+/// Version 2 waits for the retry of version 1, and follows it at once.
 void order_after_failure() {
     begin({async_policy + "retry\npreset: webhook" + order_rule});
     send_versions(2, {{.status = 500, .delay = 200ms}});
     wait(1s);
-    check_received(1);
+    check_received(0);
+    for (const auto end = now() + 5s; state().received.empty() && now() < end;) wait(10ms);
+    wait(100ms);
+    check_received(2);
 }
 
 /// Version 5 has waited so long that it seldom checks its position. The store fails when version 4 ends, so nothing

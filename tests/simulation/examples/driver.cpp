@@ -186,7 +186,8 @@ routes:
 void answer(Link& link, const Message& request) {
     state().received.push_back(request);
     auto& answers = state().answers;
-    const auto how = answers.empty() ? Answer() : answers.front();
+    auto how = state().respond ? state().respond(request) : Answer();
+    if (!answers.empty()) how = answers.front();
     if (!answers.empty()) answers.pop_front();
     note(all_keys, "upstream: will answer {:.80} with {}", request.start_line, how.status);
     after(how.delay, [&link, how] {

@@ -4,6 +4,7 @@
 // and a failed expectation ends the run.
 
 #include <deque>
+#include <functional>
 #include <map>
 #include <source_location>
 #include <vector>
@@ -68,10 +69,11 @@ struct Settings {
 struct State {
     Settings settings;
     std::string key;
-    Instance* instance = nullptr;         ///< If set, it receives all requests.
-    std::deque<Answer> answers;           ///< The upstream's next responses. It then uses the default Answer.
-    std::vector<Message> received;        ///< The upstream's requests since the last new_key().
-    std::deque<ClaimFault> claim_faults;  ///< Each of the next claims removes one.
+    Instance* instance = nullptr;                   ///< If set, it receives all requests.
+    std::deque<Answer> answers;                     ///< The upstream's next responses. It then uses the default Answer.
+    std::function<Answer(const Message&)> respond;  ///< If set, it replaces the default Answer.
+    std::vector<Message> received;                  ///< The upstream's requests since the last new_key().
+    std::deque<ClaimFault> claim_faults;            ///< Each of the next claims removes one.
     /// If set, the next undo of a sequence value loses its connection, and commits after this time.
     std::optional<Time> undo_delay;
     std::map<std::string_view, Time> write_delays;  ///< The same for the next store call with each of these names.
@@ -117,6 +119,7 @@ std::optional<store::StoreError> apply_claim_fault(Instance& instance, store::Ca
 void run_identity_examples();
 void run_outcome_examples();
 void run_delivery_examples();
+void run_dead_letter_examples();
 void run_receipt_examples();
 void run_safe_default_examples();
 

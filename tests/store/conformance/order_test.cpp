@@ -92,6 +92,73 @@ TEST_CASE("the first queued request is found for a sort key and for a limited nu
     queue.check_found(later, 1, {52, 61});
 }
 
+TEST_CASE("a queued request is found behind any number of dead letters") {
+    using enum EntityQueue::Direction;
+    const auto sut = make_store(GENERATE(values(every_store)));
+    EntityQueue queue{*sut};
+    for (std::uint32_t number = 1; number <= 9; ++number) {
+        queue.add(number, std::to_string(number));
+        if (number != 1 && number != 9) queue.schedule(number, {std::nullopt, make_cause("rejected")});
+    }
+    queue.check_found(earlier, 1, {5, 1});
+    queue.check_found(later, 1, {9});
+}
+
+TEST_CASE("a search can omit the earlier requests with its own sort key") {
+    const auto sut = make_store(GENERATE(values(every_store)));
+    EntityQueue queue{*sut};
+    const auto find_after = [&](std::uint32_t number) {
+        const auto created_ms = queue.client.execute(store::FindRequest{make_id(number)}).value().created_ms;
+        return queue.client.execute(
+            store::FindAdjacentRequests{entity, "5", EntityQueue::Direction::later, 1, created_ms});
+    };
+    queue.add(1, "6");
+    queue.add(2, "5");
+    queue.add(3, "5");
+    CHECK(find_after(2).size() == 2);
+    CHECK(find_after(3).size() == 1);
+    CHECK(find_after(3).at(0).id == make_id(1));
+}
+
+TEST_CASE("a redelivery can replace the sort key of a request") {
+    const auto sut = make_store(GENERATE(values(every_store)));
+    EntityQueue queue{*sut};
+    queue.add(1, "5");
+    store::Reschedule redelivery{make_id(1), {}, {0ms, make_cause("redelivered")}};
+    if (GENERATE(false, true)) redelivery.sequence = std::string("\0a", 2);
+    REQUIRE(queue.client.execute(redelivery) == WriteResult::applied);
+    const auto status = queue.client.execute(store::FindRequest{make_id(1)}).value();
+    CHECK(status.entity == entity);
+    CHECK(status.sequence == redelivery.sequence.value_or("5"));
+}
+
+TEST_CASE("an entity keeps its sequence value while it has a stored request") {
+    const auto sut = make_store(GENERATE(values(every_store)));
+    EntityQueue queue{*sut};
+    // These entities share the start of the short ID with `entity`, and sort before and after it.
+    std::vector<store::RecordId> entities{entity, entity, entity, entity, make_id(1'000'001)};
+    entities[1][3] = 0;
+    entities[2][3] = 0xFF;
+    for (std::uint8_t index = 1; index <= 3; ++index) entities[index][10] += index;
+    for (const auto& each : entities) queue.client.execute(AdvanceSequence{each, "9", 1h});
+    for (const std::uint32_t index : {0U, 1U, 2U}) {
+        queue.add(index, "5", entities[index]);
+        queue.schedule(index, {std::nullopt, make_cause("rejected")});
+    }
+    const auto remembered = [&] {
+        reap_all(queue.client);
+        std::string flags;
+        for (const auto& each : entities) flags += queue.client.execute(store::ReadSequence{each}).value_or("-");
+        return flags;
+    };
+    sut->advance(29 * 24h);
+    CHECK(queue.client.execute(store::ReadSequence{entity}) == "9");
+    CHECK(remembered() == "999--");
+    REQUIRE(queue.client.execute(store::Delete{make_id(1)}) == WriteResult::applied);
+    sut->advance(2h);
+    CHECK(remembered() == "9-9--");
+}
+
 TEST_CASE("an adjacent request is described until it is delivered") {
     const auto sut = make_store(GENERATE(values(every_store)));
     EntityQueue queue{*sut};
@@ -212,7 +279,7 @@ TEST_CASE("the last delivered sequence value of an entity expires after its rete
     reap_all(client);
     CHECK(Message(client, 2, "1").lock_entity() == LockStatus::superseded);
     sut->advance(2h);
-    if (GENERATE(true, false)) reap_all(client);
+    reap_all(client);
     CHECK(Message(client, 3, "1").lock_entity() == LockStatus::acquired);
 }
 
@@ -226,10 +293,7 @@ TEST_CASE("the reaper deletes an expired entity lock unless it is held") {
     REQUIRE(write_status(client.renew(make_token(holder.claim), is_held ? 48h : 2h)) == WriteResult::applied);
     sut->advance(25h);
     reap_all(client);
-    // An expired sequence value is hidden. Set the clock back to check whether it was really deleted.
-    sut->advance(-22h);
-    holder.complete();
-    CHECK(Message(client, 2, "1").lock_entity() == (is_held ? LockStatus::superseded : LockStatus::acquired));
+    CHECK(client.execute(store::ReadSequence{entity}).has_value() == is_held);
 }
 
 TEST_CASE("an expired sequence value is replaced by a lower one") {
@@ -237,6 +301,7 @@ TEST_CASE("an expired sequence value is replaced by a lower one") {
     Client client(sut->database());
     Message(client, 1, "9").advance_sequence();
     sut->advance(25h);
+    reap_all(client);
     CHECK(Message(client, 2, "1").advance_sequence().empty());
     CHECK(Message(client, 3, "2").lock_entity() == LockStatus::acquired);
 }

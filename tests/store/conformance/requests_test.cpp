@@ -428,6 +428,7 @@ TEST_CASE("a stored request expires with its record") {
     const bool is_dead_letter = GENERATE(true, false);
     if (is_dead_letter) {
         dead_letter(client, make_id(1));
+        sut->advance(30 * 24h - 3h);
         const auto status = client.execute(FindRequest{make_id(1)});
         const auto now_ms = require_record(client.lookup(make_id(1))).now_ms;
         CHECK(status->due_ms > now_ms + 179 * 60'000);
@@ -444,6 +445,42 @@ TEST_CASE("a stored request expires with its record") {
     CHECK(client.execute(all_due).empty());
     CHECK(client.execute(Reschedule{make_id(1), {}, {0ms, make_cause("too late"), 0}}) == WriteResult::stale);
     CHECK(client.execute(all_due).empty());
+}
+
+TEST_CASE("a dead letter is kept for 30 days or its TTL, and its expiry is reported") {
+    const auto sut = make_store(GENERATE(values(every_store)));
+    Client client(sut->database());
+    auto claim = with_request(make_claim(make_id(1)));
+    claim.ttl = GENERATE(1h, 40 * 24h);
+    claim.summary = "summary";
+    require_claimed(client.claim(claim));
+    const store::Schedule last{std::nullopt, make_cause("rejected")};
+    SECTION("the attempt ends") {
+        REQUIRE(client.execute(store::MarkUnknown{make_token(claim), last.cause, {}, last}) == WriteResult::applied);
+    }
+    SECTION("the attempt marks the request, renews its lease and crashes") {
+        dead_letter(client, claim.id);
+        REQUIRE(write_status(client.renew(make_token(claim), 1min)) == WriteResult::applied);
+    }
+    SECTION("a client's attempt fails later") {
+        REQUIRE(client.execute(store::MarkUnknown{make_token(claim), last.cause, {}, last}) == WriteResult::applied);
+        auto retry = make_claim(claim.id);
+        retry.take_over_unknown = true;
+        require_claimed(client.claim(retry));
+        REQUIRE(write_status(client.mark_unknown(make_token(retry, 2), "reset")) == WriteResult::applied);
+    }
+    require_claimed(client.claim(with_request(make_claim(make_id(2)))));  // This request is not a dead letter.
+    sut->advance(std::max<store::milliseconds>(claim.ttl, 30 * 24h) - 5min);
+    const auto early = client.execute(store::Reap());
+    CHECK(early.records == 1);
+    CHECK(early.dead_letters.empty());
+    CHECK(client.execute(ListDeadLetters{}).size() == 1);
+    sut->advance(10min);
+    const auto expired = client.execute(store::Reap()).dead_letters;
+    REQUIRE(expired.size() == 1);
+    CHECK(std::tie(expired[0].id, expired[0].route, expired[0].summary) ==
+          std::tie(claim.id, claim.route, claim.summary));
+    CHECK(is_absent(client.lookup(claim.id)));
 }
 
 TEST_CASE("an acknowledged message does not expire until it is delivered or dead-lettered") {
@@ -475,6 +512,7 @@ TEST_CASE("an acknowledged message does not expire until it is delivered or dead
     } else {
         REQUIRE(write_status(client.mark_unknown(make_token(next, 2), "reset")) == WriteResult::applied);
         dead_letter(client, make_id(1));
+        sut->advance(30 * 24h - 3h);
     }
     sut->advance(179min);
     CHECK(require_record(client.lookup(make_id(1))).state == (is_delivered ? State::completed : State::unknown));

@@ -165,6 +165,7 @@ std::vector<Write> record_writes() {
          "update records, return",
          unless_finished({
              applied().leaving("records", "owner = 'new' AND attempt = 3 AND expires_ms = 6700"),
+             applied(set_record("expires_ms = 9000")).leaving("records", "expires_ms = 9000"),
              rejected(next_owner),
              rejected_after_waiting(next_owner),
              rejected(set_record("lease_until_ms = 999")),
@@ -185,6 +186,7 @@ std::vector<Write> record_writes() {
              rejected(set_state("unknown")),
              applied().leaving("records",
                                "owner = 'owner' AND attempt = 2 AND lease_until_ms = 1000 AND expires_ms = 6000"),
+             applied(set_record("expires_ms = 6501")).leaving("records", "expires_ms = 6501"),
              applied()
                  .with(7, "first"s)
                  .with(8, 1)
@@ -207,6 +209,7 @@ std::vector<Write> record_writes() {
          fenced({
              rejected(set_state("unknown")),
              applied().leaving("records", "lease_until_ms = 1700 AND expires_ms = 6700"),
+             applied(set_record("expires_ms = 9000")).leaving("records", "expires_ms = 9000"),
          })},
         {make_query(Sql::put_chunk, key, owner, attempt, 1, bytes), "", "insert chunks, return",
          fenced({
@@ -304,6 +307,7 @@ Write end_delivery() {
         applied(dead_letter).leaving("requests", "NOT dead_letter AND tries = 3"),
         applied().with(2, true),
         Case{dead_letter, only_record}.with(2, true),
+        applied().with(4, true).leaving("records", "expires_ms = 1000 + 2592000000"),
         // The end of the lease always changes.
         applied().leaving("records", "lease_until_ms = 1000 AND expires_ms = 6000"),
         applied(set_record("lease_until_ms = 1000, expires_ms = 6000"))
@@ -318,9 +322,13 @@ Write end_delivery() {
 Write reschedule() {
     const auto expired = set_record("expires_ms = 1000");
     const auto cases = unless_finished({
-        applied().leaving("records", "lease_until_ms = 1501 AND expires_ms = 6501"),
+        applied().leaving("records", "lease_until_ms = 1501 AND expires_ms = 1501 + 2592000000"),
+        applied(set_record("ttl_ms = 3000000000")).leaving("records", "expires_ms = 1501 + 3000000000"),
+        applied().with(14, "5"s).leaving("requests", "sequence = '5'"),
         applied().leaving("records", "owner = 'owner' AND state = 'in_flight' AND cause = ''"),
-        applied(set_record("lease_until_ms = 900")).leaving("records", "lease_until_ms = 1000 AND expires_ms = 6000"),
+        applied(set_record("lease_until_ms = 900"))
+            .with(4, false)
+            .leaving("records", "lease_until_ms = 1000 AND expires_ms = 6000"),
         rejected(no_record),
         rejected(no_request),
         rejected(earlier_request),
@@ -351,7 +359,7 @@ Write reschedule() {
             .leaving("records", "owner = 'owner' AND cause = 'timeout' AND lease_until_ms = 1501"),
     });
     return {make_query(Sql::reschedule, key, false, 50, true, text, 0, text, no_number, true, 0, owner, no_number,
-                       no_bytes),
+                       no_bytes, no_bytes),
             "", record_and_request, cases};
 }
 
@@ -367,11 +375,11 @@ std::vector<Write> entity_writes() {
              rejected(set_lock("expires_ms = 6501")),
              rejected_after_waiting(set_lock("expires_ms = 6501")),
              rejected(set_lock("sequence = '6'")),
-             // A sort key applies until it expires.
-             rejected(set_lock("sequence = '6', expires_ms = 1001")).with(5, 1001),
-             applied(set_lock("sequence = '6', expires_ms = 1000"))
+             // A sort key applies until its row is deleted.
+             rejected(set_lock("sequence = '6', expires_ms = 1000")).with(5, 1000),
+             applied(set_lock("expires_ms = 1000"))
                  .with(5, 1000)
-                 .leaving("entity_locks", "sequence = '' AND expires_ms = 1500"),
+                 .leaving("entity_locks", "sequence = '5' AND expires_ms = 1500"),
              // The caller found no row.
              Case{no_lock, "insert entity_locks, return"}.with(5, 0),
              rejected().with(5, 0),
@@ -381,8 +389,8 @@ std::vector<Write> entity_writes() {
          "update entity_locks, return",
          {
              applied(set_lock("sequence = '4'")).leaving("entity_locks", "sequence = '5' AND expires_ms > 6500"),
-             rejected(set_lock("sequence = '6', expires_ms = 1001")),
-             applied(set_lock("sequence = '6', expires_ms = 1000")).leaving("entity_locks", "expires_ms = 1500"),
+             rejected(set_lock("sequence = '6', expires_ms = 1000")),
+             applied(set_lock("expires_ms = 1000")).leaving("entity_locks", "expires_ms = 1500"),
              rejected_after_waiting(set_lock("sequence = '6'")),
              rejected(set_lock("holder = 'next'")),
              applied(set_lock("holder = 'next'")).with(5, no_bytes),
@@ -452,6 +460,14 @@ std::vector<Write> maintenance_writes() {
              rejected().with(1, std::vector{101}),
              applied(set_record("state = 'completed', created_ms = 101")),
              applied(no_record),
+         }},
+        {make_query(Sql::postpone_locks, keys, 900, 50),
+         "UPDATE entity_locks SET expires_ms = 900",
+         "update entity_locks",
+         {
+             applied().leaving("entity_locks", "expires_ms = 950 AND sequence = '5'"),
+             rejected(set_lock("expires_ms = 901")),
+             rejected_after_waiting(set_lock("expires_ms = 901")),
          }},
         {make_query(Sql::delete_expired_locks, keys, 900),
          "UPDATE entity_locks SET expires_ms = 900",

@@ -1,7 +1,6 @@
 """Tests that `order` delivers every event that arrived in order, and that a redelivery has all of its attempts."""
 
-import collections
-import json
+import random
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -9,64 +8,9 @@ import pytest
 
 from tests.harness.cases import OnPostgres, on_both_stores
 from tests.harness.http import response_bytes
-from tests.harness.records_case import RecordsCase
-from tests.harness.upstream import Gate
+from tests.harness.queue_case import KEY, OK, RETRY, QueueCase
+from tests.harness.upstream import RESET, Gate
 from tests.harness.waiting import let_time_pass, wait_until
-
-RETRY = {"delivery": "async", "unknown_outcome": "retry"}
-ORDER = {**RETRY, "order": {"entity": "json:/id", "sequence": "json:/version"}, "completer": {"backoff": "30m..30m"}}
-OK = response_bytes(200)
-
-
-class QueueCase(RecordsCase):
-    def start(self, policy=None, threads=2):
-        """Starts a receiver that holds its responses until `self.gate` is set, and returns a proxy."""
-        self.gate = Gate()
-        self.receiver = self.upstream(self.gate, OK)
-        self.settings = self.config(self.receiver, {**ORDER, **(policy or {})}, server={"threads": threads},
-                                    upstreams={"app": {"timeouts": {"response": "10m"}}})
-        return self.proxy(self.settings)
-
-    def send(self, proxy, entity, version, suffix=""):
-        body = json.dumps({"id": entity, "version": version}).encode()
-        self.assertEqual(proxy.post(f"{entity}-{version}{suffix}", body).status, 202)
-
-    def send_queues(self, proxies, entities, versions):
-        """Sends the next event of an entity only after the previous one has been acknowledged."""
-        def send_queue(entity):
-            for version in versions:
-                self.send(proxies[(entity + version) % len(proxies)], entity, version)
-
-        with ThreadPoolExecutor(4) as pool:
-            list(pool.map(send_queue, range(entities)))
-
-    def keys(self):
-        return [request.key for request in self.receiver.requests]
-
-    def wait_for_empty_queue(self, proxy):
-        """The timeout applies to each step, so that a long queue can drain on a slow machine."""
-        def is_empty():
-            return not proxy.admin_request("GET", "/v1/records?state=in_flight&limit=1").json()["records"]
-
-        while not is_empty():
-            hits = self.receiver.hits()
-            wait_until(lambda hits=hits: self.receiver.hits() > hits or is_empty(), "a delivery follows",
-                       pause_seconds=0.1)
-
-    def assert_all_in_order(self, proxy, entities, events):
-        """An event that a kill has interrupted can arrive again, but only before the next one."""
-        self.gate.set()
-        self.wait_for_empty_queue(proxy)
-        received = collections.defaultdict(list)
-        for key in self.keys():
-            entity, version = map(int, key.split("-"))
-            if received[entity][-1:] != [version]:
-                received[entity].append(version)
-        self.assertEqual(received, {entity: list(range(events)) for entity in range(entities)})
-
-    def reload_headers(self, proxy, value):
-        self.settings["routes"][0]["headers"] = {"request": {"set": {"X-Token": value}}}
-        proxy.reload(self.settings)
 
 
 @on_both_stores
@@ -134,16 +78,49 @@ class ArrivalInOrder(QueueCase):
 @on_both_stores
 @pytest.mark.ci_on_postgres
 class FailedAttempts(QueueCase):
-    def test_newer_event_passes_a_failed_value_but_not_the_others(self):
-        """The second event with version 2 waits for the retry of the first, which is not due during the test."""
+    def test_failed_event_holds_up_only_its_own_object(self):
+        """The retry is not due during the test, so the operator requests it."""
+        for failure in (*map(response_bytes, (429, 502, 503, 500, 400)), RESET):
+            with self.subTest(failure):
+                self.use_new_store()
+                proxy = self.start({"preset": "webhook", "key": KEY}, threads=1)
+                self.gate.set()
+                self.receiver.respond_once(failure)
+                self.send_queues([proxy], 1, range(3))
+                self.wait_for_waiting(proxy, 2)
+                self.send(proxy, 1, 0)
+                self.assertEqual(self.receiver.wait_for(2).key, "1-0")
+                self.retry_now(proxy, "0-0")
+                self.receiver.wait_for(5)
+                self.assertEqual(self.keys(), ["0-0", "1-0", "0-0", "0-1", "0-2"])
+
+    def test_receiver_that_refuses_connections(self):
+        proxy = self.start({"completer": {"backoff": "200ms..200ms", "attempts": 1000}})
+        self.receiver.stop()
+        self.settings["upstreams"]["app"]["timeouts"]["connect"] = "50ms"
+        proxy.reload(self.settings)
+        self.send_queues([proxy], 4, range(5))
+        wait_until(lambda: len(self.records(proxy, reason="reached")) == 4, "an attempt for each object has failed")
+        self.receiver = self.upstream(OK, port=self.receiver.port)
+        self.assert_all_in_order(proxy, 4, 5)
+
+    @pytest.mark.ci
+    def test_pool_that_client_requests_have_filled(self):
         proxy = self.start(threads=1)
-        self.receiver.respond_once(self.gate, OK)
-        self.receiver.respond_once(response_bytes(500))
-        for version, suffix in ((0, ""), (4, ""), (2, ""), (2, "b"), (3, "")):
-            self.send(proxy, 7, version, suffix)
-        self.gate.set()
-        self.receiver.wait_for(4)
-        self.assertEqual(self.keys(), ["7-0", "7-2", "7-3", "7-4"])
+        self.settings["upstreams"]["app"]["pool"] = {"max_connections": 2}
+        self.settings["upstreams"]["app"]["timeouts"]["connect"] = "500ms"
+        proxy.reload(self.settings)
+        with ThreadPoolExecutor() as clients:
+            self.addCleanup(self.gate.set)
+            reads = [clients.submit(proxy.request, "GET", "/slow") for _ in range(2)]
+            self.receiver.wait_for(2)
+            self.send_queues([proxy], 1, range(3))
+            wait_until(lambda: self.records(proxy, reason="pool"), "the pool is full")
+            self.gate.set()
+            self.assertEqual([read.result().status for read in reads], [200, 200])
+        self.receiver.requests.clear()
+        self.retry_now(proxy, "0-0")
+        self.assert_all_in_order(proxy, 1, 3)
 
     @pytest.mark.ci
     def test_redelivered_dead_letter_has_all_of_its_attempts(self):
@@ -193,3 +170,39 @@ class TwoInstances(OnPostgres, QueueCase):
             proxy.restart()
         responses.release(10_000)
         self.assert_all_in_order(first, entities, 6 * events_per_round)
+
+    def test_all_events_arrive_in_order_despite_a_receiver_that_restarts_and_fails(self):
+        """The receiver also answers 3% of the requests with 500. Only the other requests count as received."""
+        entities, events_per_round = 20, 10
+        first = self.start({"preset": "webhook", "key": KEY, "lease": "2s", "completer": {"backoff": "100ms..1s"}})
+        proxies = [first, self.peer(first)]
+        responses, chance, received = threading.Semaphore(0), random.Random(1), []
+        self.addCleanup(responses.release, 10_000)
+
+        def respond(request):
+            if chance.random() < 0.03:
+                return response_bytes(500)
+            received.append(request)
+            responses.acquire()
+            return OK
+
+        self.receiver.respond_with(respond)
+        for number in range(6):
+            self.send_queues(proxies, entities, range(number * events_per_round, (number + 1) * events_per_round))
+            hits = self.receiver.hits()
+            responses.release(100)
+            self.receiver.wait_for(hits + 30)
+            self.receiver.stop()
+            proxy = proxies[number % 2]
+            if number % 3 == 0:
+                self.reload_headers(proxy, f"token{number}")
+            else:
+                proxy.kill()
+                proxy.restart()
+            let_time_pass(1, "the receiver is unavailable")
+            self.receiver = self.upstream(respond, port=self.receiver.port)
+        responses.release(10_000)
+        self.wait_for_empty_queue(first)
+        self.receiver.requests = received
+        self.assert_all_in_order(first, entities, 6 * events_per_round)
+        self.assertEqual(self.records(first, state="not_replayable") + self.records(first, state="undelivered"), [])

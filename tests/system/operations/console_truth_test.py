@@ -326,6 +326,29 @@ class Explanations(ConsoleCase):
             self.assert_shows("#record-state", "completed")
             self.assertIn("was queued", self.text("#notice"))
 
+    def test_a_bulk_redelivery_starts_with_the_oldest_event_and_skips_a_passed_one(self):
+        self.add_queue("ordered", preset="webhook", order={"entity": "json:/id", "sequence": "json:/order"})
+        for version, status in enumerate((400, 200, 400, 400, 400)):
+            self.app.respond_once(response_bytes(status))
+            body = json.dumps({"id": 1, "order": str(version)}).encode()
+            self.assertEqual(self.gate.request("POST", "/ordered", keyed(f"event{version}"), body).status, 202)
+        wait_until(lambda: self.gate.metric("oncegate_deliveries_total", route="ordered", result="undelivered") == 4,
+                   "four events are dead letters")
+        self.open("#/records?state=undelivered")
+        self.assert_shows("#result-count", "4 records.")
+        for count, has_consent, result in (4, False, "3 queued for delivery, 1 skipped"), (1, True, "1 queued"):
+            self.click("#records [data-action=redeliver]")
+            self.assert_shows("#bulk", "passed by a newer event")
+            if has_consent:
+                self.element("#bulk [name=out_of_order]", "click()")
+            self.enter("#bulk [name=reason]", "repaired")
+            self.enter("#bulk [name=count]", str(count))
+            self.browser.press("Enter")
+            self.assert_shows("#bulk", result)
+            self.element("#bulk", "close()")
+            self.app.wait_for(9 if has_consent else 8)
+        self.assertEqual([json.loads(event.body)["order"] for event in self.app.requests[5:]], ["2", "3", "4", "0"])
+
     def test_the_advice_says_who_receives_which_response(self):
         self.add_queue("queue")
         self.gate.request("POST", "/pay", keyed("paid", [("Authorization", "Bearer opaque")]), b'{"order":"paid"}')

@@ -58,7 +58,9 @@ enum class SqliteSql : std::uint8_t {
     revoke_expired_attempt,
     make_tombstone,
     delete_response,
-    delete_expired_locks,
+    find_expired_locks,
+    postpone_lock,
+    delete_lock,
     count_open_records,
     count_queued_requests,
 

@@ -5,7 +5,8 @@ WITH ended AS (
     UPDATE records
     SET state = 'unknown', cause = $13, cause_status = $14, note = $15,
         lease_until_ms = now_ms() + (lease_until_ms = now_ms())::integer,
-        expires_ms = expiry_while_open(now_ms() + (lease_until_ms = now_ms())::integer, ttl_ms)
+        expires_ms = expiry_while_open(now_ms() + (lease_until_ms = now_ms())::integer,
+                                       greatest(ttl_ms, $4::integer * 30 * 86400000::bigint))
     WHERE id = $1 AND matches_token(owner, attempt, $11, $12) AND (state = 'in_flight') IS TRUE
     RETURNING id, created_ms
 ), scheduled AS (

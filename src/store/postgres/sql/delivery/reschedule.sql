@@ -2,12 +2,14 @@
 --   $1 id   $2 leave an existing dead letter unchanged   $3 delay   $4 make it a dead letter
 --   $5 cause   $6 its status   $7 note   $8 tries, or null   $9 maybe executed   $10 missing route count
 --   $11 expected owner, or null for any   $12 expected end of the lease, or null if the attempt must be in flight
---   $13 the owner that replaces an attempt that has stored no result, or null
+--   $13 the owner that replaces an attempt that has stored no result, or null   $14 the new sort key, or null
 -- A write that can create or remove a dead letter also changes the record, which is all that other writes compare.
+-- A dead letter is kept for at least 30 days.
 WITH scheduled AS (
     UPDATE requests q
     SET due_ms = now_ms() + $3, dead_letter = $4, cause = $5, cause_status = $6, note = $7,
-        tries = coalesce($8, tries), maybe_executed = $9, missing_route_count = $10
+        tries = coalesce($8, tries), maybe_executed = $9, missing_route_count = $10,
+        sequence = coalesce($14, sequence)
     WHERE id = $1 AND NOT ($2 AND dead_letter)
       AND EXISTS (SELECT FROM records r
                   WHERE r.id = $1 AND (r.created_ms = q.created_ms AND is_open(r.state)) IS TRUE
@@ -17,7 +19,8 @@ WITH scheduled AS (
 ), changed AS (
     UPDATE records
     SET lease_until_ms = greatest(lease_until_ms + 1, now_ms()),
-        expires_ms = expiry_while_open(greatest(lease_until_ms + 1, now_ms()), ttl_ms),
+        expires_ms = expiry_while_open(greatest(lease_until_ms + 1, now_ms()),
+                                       greatest(ttl_ms, $4::integer * 30 * 86400000::bigint)),
         owner = CASE WHEN $13 IS NULL OR state = 'unknown' THEN owner ELSE $13 END,
         state = CASE WHEN $13 IS NULL THEN state ELSE 'unknown' END,
         cause = CASE WHEN $13 IS NULL OR state = 'unknown' THEN cause ELSE 'lease_expired' END

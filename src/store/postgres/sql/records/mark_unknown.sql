@@ -3,10 +3,12 @@
 --   $7 owner, $8 number and $9 end of the lease of the earlier attempt, or nulls
 -- least() ignores a null, and that lease has already ended. Citus rejects now_ms() inside coalesce() and CASE.
 -- A record that returns to an earlier attempt keeps its expiry time, because a client may still be retrying it.
+-- So does one whose expiry was postponed, such as a dead letter.
 UPDATE records
 SET state = 'unknown', cause = $4, cause_status = $5, note = $6,
     owner = coalesce($7, owner), attempt = coalesce($8, attempt),
     lease_until_ms = least($9, now_ms()),
-    expires_ms = greatest(expiry_while_open(least($9, now_ms()), ttl_ms), expires_ms * ($9 IS NOT NULL)::integer)
+    expires_ms = greatest(expiry_while_open(least($9, now_ms()), ttl_ms),
+                          expires_ms * ($9 IS NOT NULL OR expires_ms > lease_until_ms + ttl_ms)::integer)
 WHERE id = $1 AND matches_token(owner, attempt, $2, $3) AND (state = 'in_flight') IS TRUE
 RETURNING id;
