@@ -74,7 +74,8 @@ StoreMaintenance::StoreMaintenance(const config::Config& config, const store::Da
       log_(process.log),
       log_ids_(process.log_ids),
       budget_(process.budget),
-      storage_(storage) {
+      storage_(storage),
+      ownerless_log_(process) {
     apply_config(config);
 }
 
@@ -82,6 +83,7 @@ void StoreMaintenance::apply_config(const config::Config& config) {
     reap_grace_ = reap_grace(config);
     max_size_ = config.store.max_size;
     logs_labels_ = telemetry::logs_labels(config.log);
+    ownerless_log_.apply_config(config.log);
 }
 
 void StoreMaintenance::start(async::Services& services, store::Store& requests, store::Store& maintenance) {
@@ -110,13 +112,14 @@ Task<void> StoreMaintenance::after_probe(bool is_available, store::Store& reques
     // The time includes the pause until the next probe, so that the stagger is not over when the store is available.
     if (!is_available) schedule_.unavailable_at = Clock::now() + 2 * store_poll_interval;
     is_available_ = is_available;
+    ownerless_log_.write_some();
 }
 
 Task<void> StoreMaintenance::find_previous_owners(store::Store& store) {
     if (is_sqlite_) previous_owners_ = co_await report_lost_owners(store, core::State::in_flight);
 }
 
-/// Returns the owners of the newest records in `state` whose attempts wrote no result, and logs the number of new ones.
+/// Returns the owners of the newest records in `state` whose attempts wrote no result, and logs the new ones.
 Task<std::set<core::OwnerToken>> StoreMaintenance::report_lost_owners(store::Store& store, core::State state) {
     store::ListRecords query;
     query.states.push_back(state);
@@ -129,8 +132,10 @@ Task<std::set<core::OwnerToken>> StoreMaintenance::report_lost_owners(store::Sto
         for (const auto& record : page->records) {
             if (state == core::State::unknown && record.cause.kind != core::Cause::Kind::lease_expired) continue;
             if (state == core::State::unknown && core::is_resolved_by_retry(record)) continue;
-            if (owners.insert(record.owner).second && !has_no_owner(record) && !expired_owners_.contains(record.owner))
-                ++added;
+            if (!owners.insert(record.owner).second || has_no_owner(record) || expired_owners_.contains(record.owner))
+                continue;
+            ++added;
+            ownerless_log_.add(record);
         }
         query.cursor = std::move(page->next);
     } while (!query.cursor.empty() && Clock::now() < deadline);

@@ -11,6 +11,7 @@
 #include "async/services.hpp"
 #include "idempotency/limits/storage_budget.hpp"
 #include "proxy/process_context.hpp"
+#include "server/ownerless_log.hpp"
 #include "store/backend.hpp"
 #include "store/maintenance_schedule.hpp"
 
@@ -80,6 +81,7 @@ class StoreMaintenance {
     std::uint64_t unknown_count_ = 0;             ///< The blocked keys and dead letters in the last count.
     std::set<core::OwnerToken> previous_owners_;  ///< Constant after the workers have started.
     std::set<core::OwnerToken> expired_owners_;   ///< As last logged.
+    OwnerlessLog ownerless_log_;
 
     // The size.
     async::Account reported_storage_{budget_, async::ClientId()};  ///< Shows the total of `storage_` in `budget_`.

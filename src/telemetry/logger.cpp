@@ -14,18 +14,19 @@ namespace oncegate::telemetry {
 Logger::Logger(const config::Log& options)
     : json_(options.format == config::Log::Format::json), level_(options.level), writer_(LogSink(STDERR_FILENO)) {}
 
-std::string Logger::format_line(Level level, std::string_view message, std::string_view audit) const {
-    const auto name = level_names[static_cast<std::size_t>(level)];
+std::string Logger::format_line(Level level, std::string_view message, std::string_view name,
+                                std::string_view json) const {
+    const auto level_name = level_names[static_cast<std::size_t>(level)];
     const auto time = base::format_time(base::unix_time_ms());
-    if (!json_) return fmt::format("{} {} {}{}{}\n", time, name, message, audit.empty() ? "" : " ", audit);
-    return fmt::format("{{\"time\":\"{}\",\"level\":\"{}\",\"message\":{}{}{}}}\n", time, name,
-                       boost::json::serialize(boost::json::string_view(message)), audit.empty() ? "" : R"(,"audit":)",
-                       audit);
+    if (!json_) return fmt::format("{} {} {}{}{}\n", time, level_name, message, json.empty() ? "" : " ", json);
+    return fmt::format("{{\"time\":\"{}\",\"level\":\"{}\",\"message\":{}{}}}\n", time, level_name,
+                       boost::json::serialize(boost::json::string_view(message)),
+                       json.empty() ? "" : fmt::format(",\"{}\":{}", name, json));
 }
 
-void Logger::log(Level level, std::string_view message) {
+void Logger::log(Level level, std::string_view message, std::string_view name, std::string_view json) {
     const auto threshold = overridden_ ? current_override().level.value_or(level_) : level_;
-    if (level >= threshold) writer_.write(format_line(level, message), AsyncWriter::Priority::immediate);
+    if (level >= threshold) writer_.write(format_line(level, message, name, json), AsyncWriter::Priority::immediate);
 }
 
 void Logger::warn_throttled(std::string_view topic, std::string_view message) {
@@ -42,7 +43,7 @@ void Logger::warn_throttled(std::string_view topic, std::string_view message) {
 }
 
 void Logger::audit(std::string_view json) {
-    writer_.write(format_line(Level::info, "audit", json), AsyncWriter::Priority::critical);
+    writer_.write(format_line(Level::info, "audit", "audit", json), AsyncWriter::Priority::critical);
 }
 
 void Logger::detail(std::string_view message) {

@@ -33,6 +33,10 @@ class Logger {
 
     void info(std::string_view message) { log(Level::info, message); }
     void warning(std::string_view message) { log(Level::warning, message); }
+    /// Logs a warning with the JSON object `json`, which is the member `name` of a line in the JSON format.
+    void warning(std::string_view message, std::string_view name, std::string_view json) {
+        log(Level::warning, message, name, json);
+    }
     void error(std::string_view message) { log(Level::error, message); }
     /// Logs at most one warning per second for each topic. The next warning reports how many were suppressed.
     void warn_throttled(std::string_view topic, std::string_view message);
@@ -58,8 +62,9 @@ class Logger {
         std::chrono::steady_clock::time_point last{};
         std::size_t suppressed = 0;
     };
-    void log(Level level, std::string_view message);
-    std::string format_line(Level level, std::string_view message, std::string_view audit = {}) const;
+    void log(Level level, std::string_view message, std::string_view name = {}, std::string_view json = {});
+    std::string format_line(Level level, std::string_view message, std::string_view name = {},
+                            std::string_view json = {}) const;
 
     bool json_;
     Level level_;
