@@ -735,6 +735,7 @@ components:
             upstream: {type: string}
             request_id: {type: string, description: "X-Request-Id, or else the trace ID of the first attempt."}
         labels: {type: object, additionalProperties: {type: string}}
+        missing_labels: {type: array, items: {type: string}, description: The route's labels that the record lacks.}
         created_at: {type: string, format: date-time}
         lease_until: {type: [string, "null"], format: date-time}
         completed_at: {type: [string, "null"], format: date-time}

@@ -114,7 +114,9 @@ function describe_attempt({ attempt, cause }) {
 function describe_labels(record) {
   if (!record.request) return make('span.muted', 'The labels and the other details of the request are not available.');
   const labels = make_labels(record);
-  return labels.length > 0 ? labels : make('span.muted', [
+  const missing = (record.missing_labels ?? []).map((name) =>
+    make('div.muted', `${name}: the request had no such value, or is older than this label.`));
+  return labels.length + missing.length > 0 ? [...labels, ...missing] : make('span.muted', [
     "None. To match future records with the data of your service, add a label to the route's ",
     make('code', 'idempotency'), ' settings, for example ',
     make('code', 'record: { labels: { order: "json:/order_id" } }'), '.']);

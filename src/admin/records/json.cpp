@@ -190,6 +190,9 @@ std::string record_json(const Record& record, const RecordRoutes& routes, const 
                      {"status", response != nullptr ? json::value(response->status) : json::value()},
                      {"body_bytes", response != nullptr ? json::value(response->body_bytes) : json::value()}};
     if (response != nullptr && core::is_server_error(*response)) out["server_error"] = true;
+    if (const auto names = summary ? routes.missing_labels(record, *summary) : std::vector<std::string>();
+        !names.empty())
+        out["missing_labels"] = json::array(names.begin(), names.end());
     if (detail == Detail::full) {
         if (routes.delivery_of(record) == core::Delivery::async) out["async"] = true;
         out["headers"] = response != nullptr ? json::value(headers_json(response->fields)) : json::value();

@@ -7,7 +7,6 @@
 #include "core/credentials/binding.hpp"
 #include "core/record/dead_letter.hpp"
 #include "core/record/retry_schedule.hpp"
-#include "core/record/summary.hpp"
 #include "routing/selection.hpp"
 
 namespace oncegate::admin {
@@ -69,6 +68,17 @@ bool RecordRoutes::belongs_to(const core::Record& record, std::string_view name)
 core::Delivery RecordRoutes::delivery_of(const core::Record& record) const {
     const auto routes = routes_of(record);
     return routes.empty() ? core::Delivery::sync : routes.front()->policy->delivery;
+}
+
+std::vector<std::string> RecordRoutes::missing_labels(const core::Record& record,
+                                                      const core::RequestSummary& summary) const {
+    const auto routes = routes_of(record);
+    std::vector<std::string> names;
+    if (routes.empty()) return names;
+    for (const auto& rule : routes.front()->policy->record.labels) {
+        if (!std::ranges::contains(summary.labels, rule.name, &core::Label::name)) names.push_back(rule.name);
+    }
+    return names;
 }
 
 std::vector<const config::Route*> RecordRoutes::routes_of(const core::Record& record) const {

@@ -10,6 +10,7 @@
 
 #include "config/config.hpp"
 #include "core/record/record.hpp"
+#include "core/record/summary.hpp"
 #include "routing/router.hpp"
 
 namespace oncegate::admin {
@@ -36,6 +37,9 @@ class RecordRoutes {
 
     /// Returns the `delivery` setting of the record's route, or the default if the route does not exist.
     core::Delivery delivery_of(const core::Record& record) const;
+
+    /// Returns the names of the labels that the record's route has now, and that `summary` lacks.
+    std::vector<std::string> missing_labels(const core::Record& record, const core::RequestSummary& summary) const;
 
  private:
     /// Returns the routes that can have created the record. A summary has no headers, so there are several if routes
