@@ -298,8 +298,11 @@ def resolve(setup):
          jsonb_populate_record(m, jsonb_build_object('id', r.id, 'created_ms', r.created_ms)) copy""",
          "VACUUM ANALYZE responses")
     path = f"{setup.directory}/paid.jsonl"
+    newest_ms = int(psql(url, "SELECT min(created_ms) FROM oncegate.model_records"))
+    lines = ({"match": n, "time": newest_ms - 5 * (total - n), "status": 201, "json": {"id": n}}
+             for n in range(1, total + 1))
     with open(path, "w", encoding="ascii") as file:
-        file.writelines(json.dumps({"match": n, "status": 201, "json": {"id": n}}) + "\n" for n in range(1, total + 1))
+        file.writelines(json.dumps(line) + "\n" for line in lines)
 
     def keys(*arguments):
         """Returns the elapsed time and the result of a command."""

@@ -1,9 +1,11 @@
 """Follows how-to/resolve.md: settles a crash from the service's list, and traces a payment in the logs."""
 
+import contextlib
 import json
 import os
 import pathlib
 import re
+import shlex
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
@@ -13,11 +15,13 @@ import pytest
 
 from tests.deploy import runbook_test
 from tests.harness.cases import OnPostgres
-from tests.harness.http import response_bytes
+from tests.harness.export_case import ExportCase
+from tests.harness.http import request_bytes, response_bytes
 from tests.harness.postgres import bin_directory
 from tests.harness.records_case import RecordsCase, audit_events
 from tests.harness.upstream import CLOSE, Gate
 from tests.harness.waiting import wait_until
+from tests.receipts.stacks import Mariadb
 
 pytestmark = pytest.mark.ci
 
@@ -51,7 +55,7 @@ class Crash(OnPostgres, runbook_test.RunbookCase, RecordsCase):
         return self.gate.post(self.keys[order], json.dumps({"order_id": order}).encode())
 
     def payments(self):
-        return self.shop.execute("SELECT order_id, id FROM payments ORDER BY order_id").fetchall()
+        return self.shop.execute("SELECT order_id, id FROM payments WHERE order_id >= 0 ORDER BY 1").fetchall()
 
     def crash_during(self, orders, executed):
         """Kills the proxy while the service holds `orders`, of which it has committed `executed`."""
@@ -82,7 +86,8 @@ class Crash(OnPostgres, runbook_test.RunbookCase, RecordsCase):
         before = dict(self.payments())
         self.assertEqual(len(before), 152)
 
-        self.run_documented(self.gate, "> paid.jsonl", GUIDE)
+        self.shop.execute("INSERT INTO payments (order_id, created_at) VALUES (-1, now() - interval '6 days')")
+        self.run_documented(self.gate, "psql shop", GUIDE)
         preview = self.run_documented(self.gate, "--from paid.jsonl", GUIDE)
         self.assertNotIn("keys release", preview)
         resolution = self.run_printed(preview)
@@ -95,7 +100,42 @@ class Crash(OnPostgres, runbook_test.RunbookCase, RecordsCase):
         self.assertEqual(len(audit_events(self.gate, 60)), 60)
 
 
+@pytest.mark.full
+@pytest.mark.needs("mariadbd")
+class OnMariadb(runbook_test.RunbookCase, ExportCase):
+    def test_the_documented_export_keeps_backslashes_and_local_times(self):
+        shop, payment = Mariadb(self.enterContext(contextlib.ExitStack())), 'é "1"\\\n'
+        self.block("a", 1)
+        self.block("b", 2)
+        shop.rows("SET GLOBAL time_zone = '+05:30'")
+        shop.rows("CREATE TABLE payments (id text CHARSET utf8mb4, order_id int, created_at datetime);"
+                  f"INSERT INTO payments VALUES (0x{payment.encode().hex()}, 1, NOW()),"
+                  "('', 0, NOW() - INTERVAL 6 DAY)")
+        client = shlex.join(["LC_ALL=C", *shop.client[:4]])
+        self.run_documented(self.gate, "mysql shop", GUIDE, {"mysql shop": f"{client} shop"})
+        self.set_file_time()
+        self.assertEqual(self.offered(self.resolve()), ["2"])
+        self.assertEqual(self.pay("a", 1).json(), {"id": payment})
+
+
 class Trace(runbook_test.RunbookCase):
+    def search_logs(self, proxy):
+        journal = pathlib.Path(self.directory, "journalctl")
+        journal.write_text(f"#!/bin/sh\ncat {proxy.out_path} {proxy.err_path}\n", encoding="utf-8")
+        journal.chmod(0o755)
+        return [json.loads(text) for text in self.run_documented(proxy, '"order":"1042"', GUIDE).splitlines()]
+
+    def test_the_logs_name_an_order_during_which_the_proxy_was_killed(self):
+        upstream, proxy = self.setup_pair(Gate(), policy=LABELS, log={"keys": "plain"})
+        request = request_bytes("POST", "/pay", [("Idempotency-Key", "k")], b'{"order_id":1042}')
+        self.enterContext(proxy.connect()).send(request)
+        upstream.wait_for(1)
+        proxy.kill()
+        proxy.restart()
+        proxy.assert_logged("request lost its owner")
+        entry, = self.search_logs(proxy)
+        self.assertIn("order=1042", proxy.keys("show", entry["record"]["key_hash"]).stdout)
+
     def test_the_logs_show_what_happened_to_an_order_whose_record_is_gone(self):
         upstream, proxy = self.setup_pair(policy=LABELS, log={"keys": "plain"})
         proxy.post("other", b'{"order_id":10420}')
@@ -106,10 +146,7 @@ class Trace(runbook_test.RunbookCase):
             proxy.post("k", b'{"order_id":1042}')
         proxy.keys("erase", "--route", "pay", "--all", "--reason", "expired")
         self.assertIsNone(proxy.stop())
-        journal = pathlib.Path(self.directory, "journalctl")
-        journal.write_text(f"#!/bin/sh\ncat {proxy.out_path} {proxy.err_path}\n", encoding="utf-8")
-        journal.chmod(0o755)
-        *requests, change = map(json.loads, self.run_documented(proxy, '"order":"1042"', GUIDE).splitlines())
+        *requests, change = self.search_logs(proxy)
         self.assertCountEqual([(line["outcome"], line["status"]) for line in requests],
                               [("bad_gateway", 502), ("forwarded", 201), ("replayed", 201)])
         self.assertEqual((change["audit"]["action"], change["audit"]["reason"]), ("release", "not in the ledger"))

@@ -9,6 +9,7 @@
 #include <boost/url/encode.hpp>
 #include <boost/url/rfc/unreserved_chars.hpp>
 #include <cstdlib>
+#include <set>
 #include <utility>
 
 #include "cli/progress.hpp"
@@ -101,12 +102,18 @@ RecordListing fetch_records(const AdminClient& admin, const KeysFilter& filter, 
     bool unknown_route = false;
     std::size_t found = 0;
     std::string status;
+    const std::set<std::string> ids(filter.ids.begin(), filter.ids.end());
+    const auto is_unnamed = [&](const json::value& record) {
+        return !ids.empty() && !ids.contains(string_at(record.as_object(), "id")) &&
+               !ids.contains(string_at(record.as_object(), "key_hash"));
+    };
     do {
         ProgressLine progress;
         progress.show(status);
         auto page = parse_response(admin.get(page_target(filter, limit - found, listing.next)));
         progress.clear();
         auto& records = page.at("records").as_array();
+        records.erase(std::remove_if(records.begin(), records.end(), is_unnamed), records.end());
         found += records.size();
         if (on_page && !records.empty()) on_page(records);
         for (auto& record : records) listing.records.push_back(std::move(record));

@@ -29,6 +29,8 @@ struct KeysFilter {
     std::vector<std::string> statuses;
     std::string path;
     std::string search;  ///< The parameter `q`. Only `keys list` sets it, because it is too wide for a change.
+    /// If not empty, only the records with these IDs or references. fetch_records() applies this condition itself.
+    std::vector<std::string> ids;
 
     friend bool operator==(const KeysFilter&, const KeysFilter&) = default;
 };
@@ -59,7 +61,7 @@ struct KeysOptions {
     std::string actor;  ///< Empty for the current user.
 
     // The HTTP response that `keys resolve` stores in the record, to be replayed when the client retries.
-    int status = 0;
+    std::string status;                ///< With `export_file`, it selects recorded errors instead.
     std::vector<std::string> headers;  ///< Response headers, each in the form "Name: value".
     std::vector<std::string> trailers;
     std::string body;
@@ -68,6 +70,7 @@ struct KeysOptions {
     // `keys resolve --from` takes the responses from the service's export instead.
     std::string export_file;
     std::string label_name;  ///< The label that is compared with the lines of the export.
+    std::string endpoint;    ///< The endpoint that the export describes, such as "POST /orders/*/pay".
 };
 
 /// Returns a text such as "2 records".

@@ -89,10 +89,13 @@ json::array field_pairs(const std::vector<std::string>& lines, const std::string
 }
 
 json::object supplied_response(const KeysOptions& options) {
+    if (options.status.empty()) throw BadInput("--status is required, unless --from supplies the responses");
+    const auto status = base::parse_integer<int>(options.status);
+    if (!status) throw BadInput("--status must be a number, such as 201");
     auto headers = field_pairs(options.headers, "--header");
     auto trailers = field_pairs(options.trailers, "--trailer");
     const auto body = options.body_file.empty() ? options.body : read_file(options.body_file);
-    return {{"status", options.status},
+    return {{"status", *status},
             {"headers", std::move(headers)},
             {"trailers", std::move(trailers)},
             {"body", base::encode_base64(body)}};
@@ -207,7 +210,6 @@ ExitCode erase_records(const AdminClient& admin, const KeysOptions& options) {
 ExitCode resolve_record(const AdminClient& admin, const KeysOptions& options) {
     if (options.reason.empty() && !options.dry_run) throw BadInput("--reason is required");
     if (!options.export_file.empty()) return resolve_from_export(admin, options);
-    if (options.status == 0) throw BadInput("--status is required, unless --from supplies the responses");
     return update_record(admin, options, "/resolve", supplied_response(options));
 }
 
@@ -289,7 +291,12 @@ void add_confirmation_options(CLI::App& command, KeysOptions& options) {
 }
 
 void add_response_options(CLI::App& command, KeysOptions& options) {
-    command.add_option("--status", options.status, "Response status code");
+    command
+        .add_option(
+            "--status", options.status,
+            "Response status code; with --from, settle the recorded errors with this status, such as 500 or 5xx")
+        ->check(reject_empty_filter)
+        ->type_name("STATUS");
     command.add_option("--header", options.headers, "Response header as 'Name: value' (repeatable)")
         ->type_name("LINE")
         ->allow_extra_args(false);
@@ -321,12 +328,16 @@ void add_export_options(CLI::App& command, KeysOptions& options) {
     auto* from = add("--from", options.export_file, "FILE",
                      "Resolve the blocked records that the service lists in this file, with one JSON object per line");
     add("--by", options.label_name, "LABEL", "The label to compare with the member \"match\" of each line");
-    add("--since", options.filter.since, "TIME", "The start of the period that the file covers, such as 23h");
+    add("--since", options.filter.since, "TIME",
+        "Settle the records since this time or within this duration, such as 23h");
+    add("--endpoint", options.endpoint, "ENDPOINT",
+        "The endpoint that the file describes, such as 'POST /orders/*/pay'");
     add_confirmation_options(command, options);
     command.get_option("--route")->check(reject_empty_filter);
     for (const char* name : {"--by", "--route", "--since"}) from->needs(name);
-    for (const char* name : {"--by", "--since", "--dry-run", "--confirm"}) command.get_option(name)->needs(from);
-    for (const char* name : {"ID", "--scope", "--key", "--status", "--header", "--trailer", "--body", "--body-file"})
+    for (const char* name : {"--by", "--since", "--endpoint", "--dry-run", "--confirm"})
+        command.get_option(name)->needs(from);
+    for (const char* name : {"ID", "--scope", "--key", "--header", "--trailer", "--body", "--body-file"})
         from->excludes(name);
 }
 
@@ -411,6 +422,10 @@ void add_keys_command(CLI::App& program, int& exit_code) {
         add_confirmation_options(*command, options);
     }
     for (auto* command : {&list, &release, &redeliver}) add_filter_options(*command, options.filter);
+    release.add_option("--id", options.filter.ids, "Has one of these record IDs or references")
+        ->check(reject_empty_filter)
+        ->type_name("ID")
+        ->group("Filters");
     for (auto* command : {&show, &resolve, &erase})
         command->add_option("--route", options.filter.route, "Route name")->type_name("NAME");
     add_export_options(resolve, options);

@@ -35,6 +35,7 @@ std::string keys_command(const KeysOptions& options, std::string_view subcommand
     add("--from", options.export_file);
     add("--by", options.label_name);
     add("--route", options.filter.route);
+    add("--endpoint", options.endpoint);
     for (const auto& state : options.filter.states) add("--state", state);
     for (const auto& label : options.filter.labels) add("--label", label);
     for (const auto& status : options.filter.statuses) add("--status", status);
@@ -43,6 +44,8 @@ std::string keys_command(const KeysOptions& options, std::string_view subcommand
     add("--request-id", options.filter.request_id);
     add("--since", options.filter.since);
     add("--until", options.filter.until);
+    if (!options.filter.ids.empty()) command += " --id";
+    for (const auto& id : options.filter.ids) command += " " + shell_argument(id);
     if (options.allow_duplicate) command += " --allow-duplicate";
     if (options.out_of_order) command += " --out-of-order";
     if (options.json) command += " --json";

@@ -1,17 +1,22 @@
 #include "cli/keys/export_match.hpp"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
+#include <limits>
+#include <ranges>
 #include <string_view>
-#include <unordered_set>
+#include <unordered_map>
+#include <utility>
 
-#include "base/json/document.hpp"
+#include "admin/records/json.hpp"
 #include "base/text/ascii.hpp"
-#include "cli/keys/api.hpp"
-#include "cli/keys/label_spelling.hpp"
+#include "base/text/encoding.hpp"
+#include "base/text/time.hpp"
 #include "cli/keys/output.hpp"
-#include "core/record/summary.hpp"
+#include "cli/keys/service_export.hpp"
+#include "core/export/endpoint.hpp"
 
 namespace oncegate::cli {
 
@@ -19,140 +24,204 @@ namespace json = boost::json;
 
 namespace {
 
-ListedRecord::Kind listed_kind(const json::object& record) {
-    using enum ListedRecord::Kind;
+/// Returns the value of --endpoint in the form of core::endpoint_of().
+std::string endpoint_argument(std::string_view text) {
+    if (text.empty()) return {};
+    const auto method = base::take_until(text, ' ');
+    const auto path = base::trim_ows(text);
+    const auto endpoint = core::endpoint_of(method, path);
+    if (!base::is_token(method) || !path.starts_with('/') || !base::is_utf8(path) || endpoint.empty())
+        throw BadInput("--endpoint must be a method and a path, such as 'POST /orders/*/pay'");
+    // Replacing the segment here would select more records than the operator has named.
+    if (std::ranges::any_of(path, base::is_digit))
+        throw BadInput(fmt::format("--endpoint needs * for each segment that has a digit, as in '{}'", endpoint));
+    return endpoint;
+}
+
+/// Returns the value of --status, or an empty string.
+std::string status_argument(const KeysOptions& options) {
+    const auto status = base::to_lower(options.status);
+    const bool is_error = status.size() == 3 && base::parse_integer<int>(status).value_or(0) / 100 == 5;
+    if (status.empty() || status == "5xx" || is_error) return status;
+    throw BadInput("with --from, --status selects recorded errors, and must be 5xx or a status such as 500");
+}
+
+core::ListedRecord::Kind listed_kind(const json::object& record) {
+    using enum core::ListedRecord::Kind;
     const auto state = string_at(record, "state");
     const bool needs_operator = record.at("operation_id").is_null() && record.at("delivery").is_null();
     if (state == "unknown" && needs_operator) return blocked;
     if (state == "in_flight" && needs_operator) return running;
+    return state == "completed" && string_at(record, "cause") != "resolved" ? responded : other;
+}
+
+core::ListedRecord listed_record(const json::object& record, const std::string& label_name) {
+    const auto* request = record.at("request").if_object();
     const auto* status = record.at("status").if_int64();
-    const bool is_success = status != nullptr && *status / 100 == 2 && !record.contains("server_error");
-    return state == "completed" && is_success ? succeeded : other;
+    return {.kind = listed_kind(record),
+            .endpoint =
+                request == nullptr ? "" : core::endpoint_of(string_at(*request, "method"), string_at(*request, "path")),
+            .label = string_at(record.at("labels").as_object(), label_name),
+            .created_ms = admin::parse_time(string_at(record, "created_at")).value_or(0),
+            .completed_ms = admin::parse_time(string_at(record, "completed_at")).value_or(0),
+            .status = status == nullptr ? 0 : static_cast<unsigned>(*status),
+            .is_server_error = record.contains("server_error")};
 }
 
-/// Returns the `match` that the service may have written for a record. For example, the line of a record with the label
-/// " 7.0" can have 7, and must not be used for another record with the label 7.
-std::string likely_match(const ListedRecord& record) {
-    if (record.is_exact) return match_text(record.label);
-    const auto text = base::trim_ows(record.label);
-    const auto number = base::json_text_at(text, "");
-    return number.kind == base::JsonText::Kind::number ? number.value : match_text(text);
+/// The records of a route. A day's records would not fit in memory as JSON, so only the selected ones are kept whole.
+struct RouteRecords {
+    std::vector<core::ListedRecord> records;
+    std::unordered_map<std::size_t, json::object> details;  ///< By the index in `records`.
+    std::size_t unreadable = 0;
+};
+
+RouteRecords list_route(const AdminClient& admin, const KeysOptions& options, const core::SettlementQuery& query) {
+    RouteRecords route;
+    std::unordered_map<std::string, std::size_t> indexes;  // A listing can repeat a record.
+    const auto add_page = [&](json::array& page) {
+        for (const auto& value : page) {
+            const auto& record = value.as_object();
+            const auto index = indexes.try_emplace(string_at(record, "id"), indexes.size()).first->second;
+            route.records.resize(indexes.size());
+            route.records[index] = listed_record(record, options.label_name);
+            if (query.selects(route.records[index])) route.details[index] = record;
+        }
+        page.clear();
+    };
+    const auto list = [&](const KeysFilter& filter) {
+        return fetch_records(admin, filter, std::numeric_limits<std::size_t>::max(), {}, add_page).unreadable;
+    };
+    KeysFilter recent;
+    recent.route = options.filter.route;
+    auto older = recent;
+    recent.since = older.until = base::format_time(std::max<std::int64_t>(query.listing_start_ms(), 0));
+    older.states = {query.status.empty() ? "blocked" : "completed"};
+    if (!query.status.empty()) older.statuses = {query.status};
+    list(older);
+    route.unreadable = list(recent);
+    return route;
 }
 
-/// The number of listed records that have one label.
-struct LabelCount {
-    std::size_t all = 0;
-    std::size_t succeeded = 0;
-};
+/// Puts the result of core::settle() into words.
+struct SettlementText {
+    const KeysOptions& options;
+    const ServiceExport& listed;
+    const RouteRecords& route;
 
-/// The lines and records whose labels have one loose_form().
-struct Spellings {
-    std::size_t spare_line = 0;   ///< A line that no successful record accounts for, or 0.
-    std::string_view unlisted{};  ///< The label of a record that has no line, although the file is newer.
-};
+    std::string label_of(std::size_t record) const {
+        return format_label(options.label_name, route.records[record].label);
+    }
 
-/// What the export and the other records say about the label of a blocked record.
-struct LabelUses {
-    const ExportLine* line = nullptr;
-    Spellings similar;
-    std::size_t records = 0;  ///< The number of records with the label.
-};
+    static std::string utc(std::int64_t unix_ms) { return display_time(base::format_time(unix_ms)) + " UTC"; }
 
-/// Returns why the export proves nothing about a blocked record, or an empty string.
-std::string ambiguity(const ListedRecord& record, const std::string& name, const std::string& written_at,
-                      const LabelUses& uses) {
-    const auto [line, similar, records] = uses;
-    if (record.created_at > written_at) return "it is newer than the file; export again";
-    if (record.label.empty()) return fmt::format("it has no label {}", name);
-    const auto label = format_label(name, record.label);
-    if (!record.is_exact)
+    std::string incomplete_export(const core::Settlement& settlement, std::int64_t start_ms) const {
+        constexpr std::size_t max_named = 10;
+        const auto& missing = settlement.missing;
+        const auto named = missing | std::views::take(max_named) |
+                           std::views::transform([&](const auto& each) { return label_of(each.record); });
+        auto text = fmt::format(
+            "nothing was changed, because the export is incomplete: it has no line for {} of the {} to {} that "
+            "succeeded ({}{}); export all operations of this endpoint since {}, without a limit or a filter",
+            missing.size(), plural(settlement.checked, "request"), printable(settlement.endpoint),
+            fmt::join(named, ", "), missing.size() > max_named ? ", ..." : "", utc(start_ms));
+        const auto timed = std::ranges::find_if(missing, [](const auto& each) { return each.line.has_value(); });
+        if (timed == missing.end()) return text;
         return fmt::format(
-            "the service may spell {} differently, because the value is truncated, escaped, surrounded "
-            "by spaces, or a number with a simpler form",
-            label);
-    if (records > 1) return fmt::format("{} records have {}", records, label);
-    if (line != nullptr && line->count > 1)
-        return fmt::format("{} lines have {}, of which line {} is the first", line->count, label, line->number);
-    if (line != nullptr && !similar.unlisted.empty())
-        return fmt::format("line {} may have another spelling of {}", line->number,
-                           format_label(name, similar.unlisted));
-    if (line == nullptr && similar.spare_line > 0)
-        return fmt::format("line {} may have another spelling of {}", similar.spare_line, label);
-    if (line == nullptr && may_be_converted(record.label))
-        return fmt::format("no line has {}, but the service may have converted its special characters", label);
-    if (line == nullptr && has_fraction(record.label))
-        return fmt::format("no line has {}, but the service may have rounded it", label);
-    return {};
-}
+            "{}\nLine {} has {} and the time {}, but the request arrived at {}. Check the time zone, the service's "
+            "clock, and that \"time\" is when this endpoint executed.",
+            text, listed.numbers[*timed->line], label_of(timed->record), utc(listed.lines[*timed->line].time_ms),
+            utc(route.records[timed->record].created_ms));
+    }
+
+    /// Returns why the finding is neither `executed` nor `not_executed`.
+    std::string reason(const core::Finding& finding) const {
+        using enum core::Verdict;
+        const auto label = label_of(finding.record);
+        const auto line = [&] { return listed.numbers[finding.line]; };
+        switch (finding.verdict) {
+            case before_export: return "no line is older than the record; export a longer period";
+            case unmatched_export:
+                return "no record of the endpoint has its line, so the export may have the wrong table, column or time "
+                       "zone";
+            case after_export: return "it is newer than the file; export again";
+            case no_endpoint: return "its path is truncated or unreadable, so its endpoint is not known";
+            case no_label: return fmt::format("it has no label {}", options.label_name);
+            case inexact_label:
+                return fmt::format(
+                    "the service may spell {} differently, because the value is truncated, escaped, surrounded by "
+                    "spaces, or a number with a simpler form",
+                    label);
+            case shared_label: return fmt::format("{} records have {}", finding.count, label);
+            case earlier_record:
+                return fmt::format("line {} may belong to a request with {} shortly before --since", line(), label);
+            case several_lines:
+                return fmt::format("{} lines have {}, of which line {} is the first", finding.count, label, line());
+            case later_line: return fmt::format("line {} has {}, but is more than ten minutes later", line(), label);
+            case older_line: return fmt::format("line {} has {}, but is older than the record", line(), label);
+            case similar_record:
+                return fmt::format("line {} may have another spelling of {}", line(), label_of(finding.other_record));
+            case similar_line: return fmt::format("line {} may have another spelling of {}", line(), label);
+            case convertible_label:
+                return fmt::format("no line has {}, but the service may have converted its special characters", label);
+            case roundable_label: return fmt::format("no line has {}, but the service may have rounded it", label);
+            case executed:
+            case not_executed: break;
+        }
+        return {};
+    }
+};
 
 }  // namespace
 
-ListedRecord::ListedRecord(const json::object& record, const std::string& label_name)
-    : kind(listed_kind(record)),
-      created_at(string_at(record, "created_at")),
-      label(string_at(record.at("labels").as_object(), label_name)) {
-    core::RequestSummary summary;
-    summary.labels.push_back({label_name, label});
-    is_exact = !core::exact_label(summary, label_name).empty();
-    if (kind == Kind::blocked) details = record;
+std::string selected_noun(const KeysOptions& options) {
+    return options.status.empty() ? "blocked record" : "recorded error";
 }
 
-ExportMatch match_export(const ServiceExport& listed, const ListedRecords& records, const std::string& label_name) {
-    using Kind = ListedRecord::Kind;
-    const auto& lines = listed.lines;
-    std::vector<const ListedRecord*> by_time;
-    std::unordered_map<std::string, LabelCount> uses;
-    std::unordered_map<std::string, Spellings> spellings;
-    const PossibleLosses losses(lines);
-    std::string_view newest_blocked;
-    for (const auto& [id, record] : records) {
-        by_time.push_back(&record);
-        const auto text = likely_match(record);
-        auto& count = uses[text];
-        ++count.all;
-        count.succeeded += record.kind == Kind::succeeded ? 1 : 0;
-        if (!text.empty() && record.created_at <= listed.written_at && !lines.contains(text)) {
-            for (const auto& form : losses.forms_of(text)) spellings[form].unlisted = record.label;
-        }
-        if (record.kind == Kind::blocked)
-            newest_blocked = std::max<std::string_view>(newest_blocked, record.created_at);
+std::string format_other_endpoints(const core::Settlement& settlement, const KeysOptions& options) {
+    std::string text;
+    for (const auto& [endpoint, count] : settlement.other_endpoints) {
+        text += fmt::format("\n  --endpoint {}  ({})", base::shell_quoted(printable(endpoint)),
+                            plural(count, selected_noun(options)));
     }
-    std::ranges::sort(by_time, {}, &ListedRecord::created_at);
-    for (const auto& [text, line] : lines) {
-        const auto found = uses.find(text);
-        if (found == uses.end() || line.count > found->second.succeeded)
-            spellings[loose_form(text)].spare_line = line.number;
-    }
+    return text;
+}
 
+ExportMatch match_export(const AdminClient& admin, const KeysOptions& options, std::int64_t start_ms) {
+    core::SettlementQuery query{
+        .since_ms = start_ms, .endpoint = endpoint_argument(options.endpoint), .status = status_argument(options)};
+    const auto listed = read_service_export(options.export_file);
+    query.written_ms = listed.written_ms;
+    const auto route = list_route(admin, options, query);
     ExportMatch match;
-    std::unordered_set<const ExportLine*> used;
-    for (const auto* record : by_time) {
-        const auto text = likely_match(*record);
-        const auto found = lines.find(text);
-        const auto* line = found == lines.end() ? nullptr : &found->second;
-        if (record->kind == Kind::running) match.running.push_back(record->created_at);
-        // A later record can be missing from a correct export, because the service is still in use.
-        if (record->kind == Kind::succeeded && record->is_exact && record->created_at < newest_blocked) {
-            ++match.checked;
-            if (line == nullptr) match.missing.push_back(format_label(label_name, record->label));
-        }
-        if (record->kind != Kind::blocked) continue;
-        used.insert(line);
-        const auto& details = record->details;
-        LabelUses label_uses{line, spellings[loose_form(text)], uses.at(text).all};
-        for (const auto& form : losses.forms_of(text))
-            label_uses.similar.spare_line = std::max(label_uses.similar.spare_line, spellings[form].spare_line);
-        if (const auto detail = ambiguity(*record, label_name, listed.written_at, label_uses); !detail.empty()) {
-            match.ambiguous.push_back(
-                json::object{{"id", details.at("id")}, {"key_hash", details.at("key_hash")}, {"detail", detail}});
-        } else if (line == nullptr) {
-            match.unlisted.push_back(details);
+    match.unreadable = route.unreadable;
+    const auto& settlement = match.settlement = core::settle(listed.lines, route.records, query);
+    const SettlementText text{options, listed, route};
+    if (settlement.needs_endpoint) {
+        throw BadInput(
+            fmt::format("nothing was changed, because {}; name the endpoint that the export describes:{}\n"
+                        "If an ID in the path can lack a digit, write it in braces, as in 'POST /users/{{name}}/pay'.",
+                        query.endpoint.empty() ? "the records belong to several endpoints"
+                                               : "no record has the endpoint " + printable(query.endpoint),
+                        format_other_endpoints(settlement, options)));
+    }
+    if (!settlement.missing.empty()) throw BadInput(text.incomplete_export(settlement, start_ms));
+    for (const auto& finding : settlement.findings) {
+        using enum core::Verdict;
+        const auto& record = route.details.at(finding.record);
+        if (finding.verdict == executed) {
+            match.executed.push_back(record);
+            match.responses.push_back(listed.responses[finding.line]);
+        } else if (finding.verdict == not_executed) {
+            match.releasable.push_back(record);
+        } else if (const auto reason = text.reason(finding);
+                   finding.verdict == before_export || finding.verdict == unmatched_export) {
+            match.uncovered.push_back(record);
+            if (!std::ranges::contains(match.coverage_gaps, reason)) match.coverage_gaps.push_back(reason);
         } else {
-            match.resolvable.push_back(details);
-            match.responses.push_back(line->response);
+            match.ambiguous.push_back(
+                json::object{{"id", record.at("id")}, {"key_hash", record.at("key_hash")}, {"detail", reason}});
         }
     }
-    for (const auto& [text, line] : lines) match.unused_lines += used.contains(&line) ? 0 : line.count;
     return match;
 }
 

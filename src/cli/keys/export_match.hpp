@@ -1,54 +1,40 @@
 #pragma once
-// Compares the records of a route with the service's export. It does no I/O.
+// Lists the records of a route, and compares them with the service's export by means of core::settle().
 
 #include <boost/json/array.hpp>
-#include <boost/json/object.hpp>
 #include <cstddef>
 #include <cstdint>
 #include <string>
-#include <unordered_map>
 #include <vector>
 
-#include "cli/keys/service_export.hpp"
+#include "cli/admin_client.hpp"
+#include "cli/keys/api.hpp"
+#include "core/export/settlement.hpp"
 
 namespace oncegate::cli {
 
-/// What the comparison needs of a record in any state. A day's records would not fit in memory as JSON.
-struct ListedRecord {
-    enum class Kind : std::uint8_t {
-        blocked,
-        running,    ///< In flight without receipts or a stored request, so it can become blocked.
-        succeeded,  ///< Completed with a 2xx response, so the service must have its operation.
-        other,
-    };
-
-    /// `record` is from a listing of the admin API.
-    ListedRecord(const boost::json::object& record, const std::string& label_name);
-
-    Kind kind = Kind::other;
-    std::string created_at;       ///< These timestamps sort in time order.
-    std::string label;            ///< Empty if the record has no such label.
-    bool is_exact = false;        ///< The result of core::exact_label() is not empty.
-    boost::json::object details;  ///< The whole record, if it is blocked.
-};
-
-/// The listed records by their ID, because a listing can repeat a record.
-using ListedRecords = std::unordered_map<std::string, ListedRecord>;
-
+/// The arrays of records are in the order of time, and have the form of the admin API.
 struct ExportMatch {
-    /// The blocked records that have a line, and the response of each. All lists of records are in the order of time.
-    boost::json::array resolvable;
-    std::vector<std::string> responses;
-    /// The blocked records about which the export proves nothing, each with `id`, `key_hash` and `detail`.
+    core::Settlement settlement;
+    boost::json::array executed;         ///< The records that have their line.
+    std::vector<std::string> responses;  ///< The response of each of them.
+    boost::json::array releasable;
+    /// The records about which the export proves nothing, each with only `id`, `key_hash` and `detail`.
     boost::json::array ambiguous;
-    boost::json::array unlisted;  ///< The other blocked records, which have no line.
-
-    std::size_t checked = 0;           ///< The number of successful records that must have a line.
-    std::vector<std::string> missing;  ///< The labels of those that have none, which makes the export incomplete.
-    std::size_t unused_lines = 0;      ///< The number of lines without a blocked record.
-    std::vector<std::string> running;  ///< The creation times of the records that can still become blocked.
+    /// The records without a line that the export is not shown to cover, and the reasons.
+    boost::json::array uncovered;
+    std::vector<std::string> coverage_gaps;
+    std::size_t unreadable = 0;  ///< The number of records that may belong to the route, but were not listed.
 };
 
-ExportMatch match_export(const ServiceExport& listed, const ListedRecords& records, const std::string& label_name);
+/// Compares the records since `start_ms`. Throws BadInput if the export is invalid or incomplete, or if the operator
+/// must name an endpoint.
+ExportMatch match_export(const AdminClient& admin, const KeysOptions& options, std::int64_t start_ms);
+
+/// Returns the noun for the records that the command settles, such as "blocked record".
+std::string selected_noun(const KeysOptions& options);
+
+/// Returns one indented line for each of the other endpoints, with its option and its number of records.
+std::string format_other_endpoints(const core::Settlement& settlement, const KeysOptions& options);
 
 }  // namespace oncegate::cli

@@ -11,6 +11,7 @@
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
+#include "admin/records/json.hpp"
 #include "base/text/encoding.hpp"
 #include "core/record/summary.hpp"
 
@@ -110,6 +111,8 @@ void append_line(std::string& out, std::string_view name, const std::string& val
     if (!value.empty()) out += fmt::format("{:15} {}\n", name, value);
 }
 
+bool is_displayable(std::string_view body) { return body.size() <= max_displayed_body && base::is_utf8(body); }
+
 void append_response(std::string& out, const json::object& record) {
     for (const auto* fields : {record.if_contains("headers"), record.if_contains("trailers")}) {
         if (fields == nullptr || !fields->is_array()) continue;
@@ -123,7 +126,7 @@ void append_response(std::string& out, const json::object& record) {
         out.append("\n(the body exceeds the admin API's limit of 8 MiB, or has just been deleted)\n");
     if (encoded.empty()) return;
     const auto body = base::decode_base64(encoded);
-    if (body.has_error() || body->size() > max_displayed_body || !base::is_utf8(*body)) {
+    if (body.has_error() || !is_displayable(*body)) {
         out.append("\n(the body is binary or too large to display; use --json to get it as base64)\n");
     } else {
         out += fmt::format("\n{}\n", sanitize(*body, "\n\t"));
@@ -161,12 +164,14 @@ std::string unreadable_warning(std::size_t count) {
         count, count == 1 ? "" : "s");
 }
 
+std::string printable(std::string_view text) { return sanitize(text); }
+
 std::string format_label(std::string_view name, std::string_view value) {
     return format_pair(name, json::value(value));
 }
 
 bool lacks_label(const json::object& record) {
-    return !request_text(record, "method").empty() && label_pairs(record).empty();
+    return !request_text(record, "method").empty() && label_pairs(record).empty() && !record.contains("missing_labels");
 }
 
 std::string RecordTable::format(const json::array& records) {
@@ -186,6 +191,19 @@ std::string RecordTable::format(const json::array& records) {
         std::ranges::replace(rows.back(), std::string(), std::string("-"));
     }
     return align_columns(rows, widths_);
+}
+
+std::string format_response(const core::StoredResponse& response) {
+    auto out = fmt::format("  {} {}\n", response.status, response.reason);
+    for (const auto* fields : {&response.fields, &response.trailers}) {
+        for (const auto field : *fields)
+            out += fmt::format("  {}: {}\n", field.name, sanitize(admin::as_utf8(field.value)));
+    }
+    if (response.body.empty()) return out;
+    // The body stays on one indented line, so that it cannot be mistaken for a command that the program has printed.
+    return fmt::format(
+        "{}\n  {}\n", out,
+        is_displayable(response.body) ? sanitize(response.body) : "(the body is binary or too large to display)");
 }
 
 std::string format_report(const json::object& report) {
@@ -236,6 +254,12 @@ std::string format_record(const json::object& record) {
             (is_resolved ? " (includes the resolution by an operator, which did not send the request again)" : ""));
     append_line(out, "request", request_line(record, true));
     for (const auto& pair : label_pairs(record)) append_line(out, "label", pair);
+    if (const auto* missing = record.if_contains("missing_labels")) {
+        for (const auto& name : missing->as_array()) {
+            append_line(out, "label",
+                        display_text(name) + ": the request had no such value, or is older than this label");
+        }
+    }
     if (lacks_label(record)) append_line(out, "label", fmt::format("None. {}", label_advice));
     append_line(out, "upstream", request_text(record, "upstream"));
     if (const auto name = request_id_name(record); name != "trace_id")

@@ -10,6 +10,8 @@
 #include <string>
 #include <string_view>
 
+#include "core/record/record.hpp"
+
 namespace oncegate::cli {
 
 /// Formats a table of records in parts, so that a search can print its matches as it finds them.
@@ -31,10 +33,13 @@ std::string display_time(std::string text);
 /// Returns a warning that a filter could not test `count` records, or an empty string if `count` is 0.
 std::string unreadable_warning(std::size_t count);
 
+/// Escapes the control characters of `text`, which must be valid UTF-8.
+std::string printable(std::string_view text);
+
 /// Formats a label as the table does. Both arguments must be valid UTF-8.
 std::string format_label(std::string_view name, std::string_view value);
 
-/// Returns true if the record's request is readable and has no label.
+/// Returns true if the record's request is readable, and neither the record nor its route has a label.
 bool lacks_label(const boost::json::object& record);
 
 inline constexpr std::string_view evidence_advice =
@@ -46,6 +51,9 @@ inline constexpr const char* label_advice =
 
 /// Formats the details of one record, followed by its response.
 std::string format_record(const boost::json::object& record);
+
+/// Formats the status, fields and body of a response.
+std::string format_response(const core::StoredResponse& response);
 
 /// Formats the response of `GET /v1/report`.
 std::string format_report(const boost::json::object& report);

@@ -6,16 +6,14 @@
 #include <algorithm>
 #include <boost/json/serialize.hpp>
 #include <iostream>
-#include <limits>
-#include <span>
 #include <utility>
 
 #include "admin/records/filter.hpp"
+#include "admin/records/supplied_response.hpp"
 #include "base/clock.hpp"
 #include "base/crypto/hash.hpp"
 #include "base/text/ascii.hpp"
 #include "base/text/encoding.hpp"
-#include "base/text/time.hpp"
 #include "cli/keys/batch.hpp"
 #include "cli/keys/command_text.hpp"
 #include "cli/keys/export_match.hpp"
@@ -47,136 +45,176 @@ std::int64_t period_start(const KeysOptions& options) {
     return is_fixed ? *fixed : std::max<std::int64_t>(filter.since_ms, 0);
 }
 
-/// Lists the records of every state, and compares them with the export. Throws BadInput if that is incomplete. Sets
-/// `unreadable` to the number of records that may belong to the route, but were not listed.
-ExportMatch compare_with_export(const AdminClient& admin, const KeysOptions& options, std::int64_t start_ms,
-                                std::size_t& unreadable) {
-    const auto listed = read_service_export(options.export_file);
-    auto filter = options.filter;
-    filter.since = base::format_time(start_ms);
-    ListedRecords records;
-    const auto add_page = [&](json::array& page) {
-        for (const auto& record : page) {
-            records.insert_or_assign(string_at(record.as_object(), "id"),
-                                     ListedRecord(record.as_object(), options.label_name));
-        }
-        page.clear();
-    };
-    unreadable = fetch_records(admin, filter, std::numeric_limits<std::size_t>::max(), {}, add_page).unreadable;
-    auto match = match_export(listed, records, options.label_name);
-    if (match.missing.empty()) return match;
-    constexpr std::size_t max_named = 10;
-    const auto named = std::span(match.missing).first(std::min(match.missing.size(), max_named));
-    throw BadInput(fmt::format(
-        "nothing was changed, because the export is incomplete: it has no line for {} of the {} that succeeded before "
-        "the newest blocked one ({}{}); export all operations since {} UTC, without a limit or a filter",
-        match.missing.size(), plural(match.checked, "request"), fmt::join(named, ", "),
-        named.size() < match.missing.size() ? ", ..." : "", display_time(filter.since)));
+std::vector<std::string> references_of(const json::array& records) {
+    std::vector<std::string> references;
+    for (const auto& record : records) references.push_back(string_at(record.as_object(), "key_hash"));
+    return references;
 }
 
-std::string describe_match(const ExportMatch& match) {
-    auto text = match.checked > 0
-                    ? fmt::format("The export was checked against {}.\n", plural(match.checked, "completed record"))
-                    : "No completed record could show whether the export is complete.\n";
-    text += fmt::format("Lines without a blocked record: {}. Blocked records without a line: {}.\n", match.unused_lines,
-                        match.unlisted.size());
+/// Returns the options of a release of the kind of records that the command settles.
+KeysOptions release_options(KeysOptions options) {
+    options.filter.states = {options.status.empty() ? "blocked" : "completed"};
+    if (!options.status.empty()) options.filter.statuses = {options.status};
+    options.export_file = options.label_name = options.endpoint = options.status = options.confirm = {};
+    return options;
+}
+
+/// Returns the command that previews the release of the records that did not execute, or an empty string.
+std::string release_command(const KeysOptions& options, const ExportMatch& match) {
+    if (match.releasable.empty()) return {};
+    auto release = release_options(options);
+    // A reference alone would also select the record that a retry creates after the release.
+    limit_to_period(release.filter, match.releasable);
+    if (!match.settlement.can_release_period || match.unreadable > 0)
+        release.filter.ids = references_of(match.releasable);
+    release.dry_run = true;
+    return keys_command(release, "release");
+}
+
+std::string release_offer(const ExportMatch& match, const std::string& command) {
+    if (command.empty()) return {};
+    return fmt::format(
+        "If the export has all of the service's operations, {} without a line did not execute. "
+        "To preview the release, run:\n\n{}\n",
+        plural(match.releasable.size(), match.uncovered.empty() ? "request" : "other request"), command);
+}
+
+/// Returns why some records without a line are not offered for release, or an empty string.
+std::string describe_uncovered(const KeysOptions& options, const ExportMatch& match) {
+    if (match.uncovered.empty()) return {};
+    auto release = release_options(options);
+    release.filter.route = release.filter.since = {};
+    if (options.status.empty()) release.filter.states.clear();
+    release.reason = "REASON";
+    release.dry_run = release.json = false;
+    return fmt::format(
+        "\n{}\nNo release is offered for {} without a line, because {}.\n"
+        "If the service's data shows that a request did not execute, release its key:\n    {}\n\n",
+        RecordTable().format(match.uncovered), plural(match.uncovered.size(), "record"),
+        fmt::join(match.coverage_gaps, ", or because "), keys_command(release, "release REFERENCE"));
+}
+
+std::string describe_match(const KeysOptions& options, const ExportMatch& match) {
+    const auto& settlement = match.settlement;
+    const auto noun = selected_noun(options);
+    std::string text;
+    if (!settlement.endpoint.empty()) text += fmt::format("Endpoint: {}\n", printable(settlement.endpoint));
+    if (settlement.checked > 0) {
+        text += fmt::format("The export was checked against {}.\n", plural(settlement.checked, "completed record"));
+    } else if (!settlement.findings.empty()) {
+        text += "No completed record could show whether the export is complete.\n";
+    }
+    text += fmt::format("Lines without a {}: {}. {} without a line: {}.\n", noun, settlement.unused_lines,
+                        options.status.empty() ? "Blocked records" : "Recorded errors",
+                        match.releasable.size() + match.uncovered.size());
     for (const auto& record : match.ambiguous) {
-        text += fmt::format("{} stays blocked, because {}.\n", string_at(record.as_object(), "key_hash"),
+        text += fmt::format("{} {}, because {}.\n", string_at(record.as_object(), "key_hash"),
+                            options.status.empty() ? "stays blocked" : "keeps its error",
                             string_at(record.as_object(), "detail"));
     }
-    if (!match.running.empty()) {
+    if (settlement.older > 0)
+        text += fmt::format("Older than --since, and not compared: {}.\n", plural(settlement.older, noun));
+    if (!settlement.other_endpoints.empty())
+        text += fmt::format("Other endpoints need their own export:{}\n", format_other_endpoints(settlement, options));
+    if (settlement.running > 0) {
         text += fmt::format("In flight: {}. After a crash, repeat the command when their leases have expired.\n",
-                            plural(match.running.size(), "record"));
+                            plural(settlement.running, "record"));
     }
-    return text;
+    return text + describe_uncovered(options, match);
 }
 
-/// What the operator does with the blocked keys that have no line. At most one member is not empty.
-struct NextStep {
-    std::string release_command{};
-    std::string obstacle{};  ///< Why a release by filter is not safe.
-
-    std::string text() const {
-        if (!obstacle.empty()) return fmt::format("Do not release keys by a filter yet, because {}.\n", obstacle);
-        if (release_command.empty()) return {};
-        return fmt::format(
-            "If the export has all of the service's operations, the blocked requests without a line did not execute. "
-            "To preview the release of their keys, run:\n\n{}\n",
-            release_command);
-    }
-};
-
-/// `is_resolved` is true if no blocked record with a line is left. The filter of a release would also select it.
-NextStep next_step(KeysOptions options, const ExportMatch& match, std::size_t unreadable, bool is_resolved) {
-    if (!match.ambiguous.empty()) return {.obstacle = "you must first resolve or release each ambiguous record"};
-    if (unreadable > 0) return {.obstacle = "some records could not be compared with the export"};
-    if (match.unlisted.empty()) return {};
-    if (match.resolvable.empty() && match.unused_lines == 0)
-        return {.obstacle = "the export is empty, as it is after a failed query; export a longer period"};
-    if (!is_resolved) return {.obstacle = "some records that have a line are not resolved"};
-    auto& filter = options.filter;
-    limit_to_period(filter, match.unlisted);
-    const auto is_selected = [&](const std::string& time) { return time >= filter.since && time < filter.until; };
-    if (std::ranges::any_of(match.running, is_selected))
-        return {.obstacle =
-                    "a request of the same period is still in flight, and can become blocked after it executes"};
-    filter.states = {"blocked"};
-    options.export_file.clear();
-    options.label_name.clear();
-    options.confirm.clear();
-    options.dry_run = true;
-    return {.release_command = keys_command(options, "release")};
+/// Shows the first response as a client would receive it, because a database client can alter it on the way.
+std::string describe_responses(const Batch& batch) {
+    const auto show = [&](std::size_t index) {
+        admin::JsonBody members(batch.responses[index]);
+        return fmt::format("{} receives:\n\n{}\n", string_at(batch.records[index].as_object(), "key_hash"),
+                           format_response(*admin::read_resolution(members)));
+    };
+    auto text = "Each receives the response in its line, which cannot be edited afterwards. " + show(0);
+    // The members escape each backslash of the body.
+    const auto doubled =
+        std::ranges::find_if(batch.responses, [](const auto& each) { return each.contains(R"(\\\\)"); });
+    if (doubled == batch.responses.end()) return text;
+    text += "A response has two backslashes in a row. mysql without --raw, and COPY, double each backslash.";
+    const auto index = static_cast<std::size_t>(doubled - batch.responses.begin());
+    return text + (index == 0 ? "\n" : " " + show(index));
 }
 
-void print_export_json(json::object result, const ExportMatch& match, const NextStep& next) {
-    result["checked"] = match.checked;
-    result["unused_lines"] = match.unused_lines;
-    result["unlisted"] = match.unlisted.size();
+void print_resolution_preview(std::ostream& out, const KeysOptions& options, const ExportMatch& match,
+                              const Batch& batch) {
+    if (!match.executed.empty()) out << RecordTable().format(match.executed) << '\n';
+    if (!options.status.empty() && !match.executed.empty()) {
+        out << "The export shows that these requests executed despite their error. A recorded response cannot be "
+               "replaced, so keep the records, and tell the clients the result.\n";
+    }
+    out << describe_match(options, match);
+    if (options.status.empty()) out << plural(batch.records.size(), "record") << " selected.\n";
+    if (!batch.records.empty()) out << describe_responses(batch);
+}
+
+void print_export_json(json::object result, const KeysOptions& options, const ExportMatch& match,
+                       const std::string& release) {
+    const auto text_or_null = [](const std::string& text) { return text.empty() ? json::value() : json::value(text); };
+    const auto& settlement = match.settlement;
+    result["endpoint"] = text_or_null(settlement.endpoint);
+    result["checked"] = settlement.checked;
+    result["older"] = settlement.older;
+    result["unused_lines"] = settlement.unused_lines;
+    result["unlisted"] = match.releasable.size() + match.uncovered.size();
+    for (const auto& [name, records] : {std::pair("executed", &match.executed), {"uncovered", &match.uncovered}}) {
+        const auto references = references_of(*records);
+        result[name] = json::array(references.begin(), references.end());
+    }
     result["ambiguous"] = match.ambiguous;
-    result["release_command"] = next.release_command.empty() ? json::value() : json::value(next.release_command);
+    result["release_command"] = text_or_null(release);
     std::cout << json::serialize(result) << '\n';
-    if (!next.obstacle.empty()) std::cerr << next.text();
+    std::cerr << describe_uncovered(options, match);
 }
 
-void print_resolution_preview(std::ostream& out, const ExportMatch& match) {
-    if (!match.resolvable.empty()) out << RecordTable().format(match.resolvable) << '\n';
-    out << describe_match(match) << plural(match.resolvable.size(), "record") << " selected.\n";
-    if (!match.resolvable.empty())
-        out << "Each receives the response in its line, which cannot be edited afterwards.\n";
-}
-
-void print_resolution_dry_run(KeysOptions options, const ExportMatch& match, const Batch& batch, const NextStep& next) {
+void print_resolution_dry_run(KeysOptions options, const ExportMatch& match, const Batch& batch) {
+    // The resolution prints the release, so that the operator has only one command to run at a time.
+    const auto release = batch.records.empty() ? release_command(options, match) : std::string();
     options.dry_run = false;
     options.confirm = confirmation_value(batch);
     const auto command = batch.records.empty() ? std::string() : keys_command(options, batch.action);
-    if (options.json) return print_export_json(dry_run_json(batch, command), match, next);
-    print_resolution_preview(std::cout, match);
-    std::cout << next.text();
-    if (!command.empty()) std::cout << dry_run_advice(options, batch, command);
+    if (options.json) return print_export_json(dry_run_json(batch, command), options, match, release);
+    print_resolution_preview(std::cout, options, match, batch);
+    std::cout << (command.empty() ? release_offer(match, release) : dry_run_advice(options, batch, command));
 }
 
 }  // namespace
 
 ExitCode resolve_from_export(const AdminClient& admin, const KeysOptions& options) {
     const auto start_ms = period_start(options);
-    std::size_t unreadable = 0;
-    const auto match = compare_with_export(admin, options, start_ms, unreadable);
-    std::cerr << unreadable_warning(unreadable);
-    const Batch batch{"resolve", "resolved", match.resolvable, match.responses,
-                      period_text(options.filter.since, start_ms)};
+    const auto match = match_export(admin, options, start_ms);
+    std::cerr << unreadable_warning(match.unreadable);
+    Batch batch{"resolve", "resolved", {}, {}, period_text(options.filter.since, start_ms)};
+    if (options.status.empty()) {
+        batch.records = match.executed;
+        batch.responses = match.responses;
+    }
     if (options.dry_run) {
-        print_resolution_dry_run(options, match, batch, next_step(options, match, unreadable, batch.records.empty()));
+        print_resolution_dry_run(options, match, batch);
         return exit_ok;
     }
-    require_confirmation(options, batch, [&](std::ostream& out) { print_resolution_preview(out, match); });
+    const auto preview = [&](std::ostream& out) { print_resolution_preview(out, options, match, batch); };
+    require_confirmation(options, batch, preview);
     const auto result = apply_batch(admin, options, batch);
-    const auto next = next_step(options, match, unreadable, result.exit_code == exit_ok);
+    // A release by period would also select a record whose resolution has failed.
+    const auto release = result.exit_code == exit_ok ? release_command(options, match) : std::string();
     if (options.json) {
-        print_export_json(result.summary, match, next);
+        print_export_json(result.summary, options, match, release);
+    } else if (options.status.empty()) {
+        std::cout << result.text << describe_match(options, match) << release_offer(match, release);
     } else {
-        std::cout << result.text << describe_match(match) << next.text();
+        preview(std::cout);
+        std::cout << release_offer(match, release);
     }
-    return result.exit_code == exit_ok && !next.obstacle.empty() ? exit_bad_input : result.exit_code;
+    if (result.exit_code != exit_ok) {
+        std::cerr << "Do not release keys yet, because some records that have a line are not resolved.\n";
+        return result.exit_code;
+    }
+    return match.ambiguous.empty() && match.uncovered.empty() && match.unreadable == 0 ? exit_ok : exit_bad_input;
 }
 
 }  // namespace oncegate::cli

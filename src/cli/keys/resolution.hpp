@@ -1,5 +1,5 @@
 #pragma once
-// `keys resolve --from`, which resolves the blocked records that the service's export lists.
+// `keys resolve --from`, which settles blocked records or recorded errors from the service's export.
 //
 // The command never releases a key. An export that lacks rows, for example because of a LIMIT, would otherwise cause
 // second executions.
@@ -10,8 +10,8 @@
 
 namespace oncegate::cli {
 
-/// Previews the resolution and, if it is confirmed, applies it. Returns exit_ok after a dry run, or if each blocked
-/// record was resolved or can be released. Throws BadInput or AdminUnreachable only before the first change.
+/// Previews the resolution and, if it is confirmed, applies it. Returns exit_ok after a dry run, or if each compared
+/// record has its line or can be released. Throws BadInput or AdminUnreachable only before the first change.
 ExitCode resolve_from_export(const AdminClient& admin, const KeysOptions& options);
 
 }  // namespace oncegate::cli

@@ -14,11 +14,10 @@
 
 #include "admin/records/supplied_response.hpp"
 #include "base/text/ascii.hpp"
-#include "base/text/encoding.hpp"
 #include "base/text/file.hpp"
-#include "base/text/time.hpp"
 #include "cli/keys/api.hpp"
-#include "core/key/syntax.hpp"
+#include "cli/keys/export_syntax.hpp"
+#include "cli/keys/export_time.hpp"
 
 namespace oncegate::cli {
 
@@ -27,7 +26,7 @@ namespace json = boost::json;
 namespace {
 
 constexpr auto export_members =
-    std::to_array<std::string_view>({"match", "status", "json", "headers", "trailers", "body", "body_text"});
+    std::to_array<std::string_view>({"match", "time", "status", "json", "headers", "trailers", "body", "body_text"});
 
 /// The admin API accepts 8 MiB, which must also hold the reason and the precondition.
 constexpr std::size_t max_resolution_bytes = (8U << 20) - (16U << 10);
@@ -105,48 +104,45 @@ void validate_resolution(const std::string& members) {
         throw BadInput(string_at(json::parse(valid.error().body).as_object(), "detail"));
 }
 
-/// Returns the likely reason why a line is not JSON. An editor shows none of the first three.
-std::string_view syntax_advice(std::string_view text) {
-    if (!base::is_utf8(text) || text.contains('\0')) return "save the file as UTF-8";
-    if (text.starts_with("\xEF\xBB\xBF")) return "remove the byte order mark of the file that was appended here";
-    if (text.contains("}\r{")) return "end the lines with LF or CRLF instead of CR";
-    return "write one object on each line, without a header or footer";
-}
-
-void add_export_line(ExportLines& lines, std::string_view text, std::size_t number) {
+void add_export_line(ServiceExport& listed, std::string_view text, std::string_view file) {
     boost::system::error_code error;
     auto value = json::parse(text, error, {}, export_syntax());
-    if (error) throw BadInput(fmt::format("invalid JSON ({}); {}", error.message(), syntax_advice(text)));
-    if (!value.is_object()) throw BadInput("the line is not a JSON object");
+    if (error) throw BadInput(fmt::format("invalid JSON ({}); {}", error.message(), syntax_advice(text, file)));
+    if (!value.is_object()) throw BadInput("the line is not a JSON object; " + syntax_advice(text, file));
     auto& line = value.get_object();
     const auto written = written_members(text);
-    const auto match = line["match"].is_number() ? std::string(written.at("match")) : string_at(line, "match");
+    const auto take_text = [&](const char* name) {
+        auto member = line[name].is_number() ? std::string(written.at(name)) : string_at(line, name);
+        line.erase(name);
+        return member;
+    };
+    auto match = take_text("match");
     if (match.empty()) throw BadInput("\"match\" is required, and must be a number or a string that is not empty");
-    line.erase("match");
+    const auto time = take_text("time");
+    if (time.empty())
+        throw BadInput(fmt::format(
+            "\"time\" is required, and must be when the service executed the operation, as in {}", sample_export_line));
+    listed.lines.push_back({std::move(match), parse_export_time(time)});
     if (written.contains("json")) convert_json_body(line, written.at("json"));
-    auto response = json::serialize(line);
-    validate_resolution(response);
-    ++lines.try_emplace(match_text(match), ExportLine{number, 0, std::move(response)}).first->second.count;
+    validate_resolution(listed.responses.emplace_back(json::serialize(line)));
 }
 
 }  // namespace
-
-std::string match_text(std::string_view value) {
-    return core::is_uuid(value) ? base::to_lower(value) : std::string(value);
-}
 
 ServiceExport read_service_export(const std::string& path) {
     const auto contents = base::read_text_file(path);
     if (!contents) throw BadInput(fmt::format("cannot read file '{}': {}", path, contents.error().message));
     struct stat file {};  // After a failure, every record is newer than the file.
     ::stat(path.c_str(), &file);
-    ServiceExport listed{{}, base::format_time(file.st_mtim.tv_sec * 1000 + file.st_mtim.tv_nsec / 1'000'000)};
+    ServiceExport listed;
+    listed.written_ms = file.st_mtim.tv_sec * 1000 + file.st_mtim.tv_nsec / 1'000'000;
     std::string_view rest = *contents;
     for (std::size_t number = 1; !rest.empty(); ++number) {
         const auto text = base::take_until(rest, '\n');
         if (text.find_first_not_of(" \t\r") == std::string_view::npos) continue;
         try {
-            add_export_line(listed.lines, text, number);
+            add_export_line(listed, text, *contents);
+            listed.numbers.push_back(number);
         } catch (const BadInput& error) {
             throw BadInput(
                 fmt::format("nothing was changed, because line {} of '{}' is invalid: {}", number, path, error.what()));

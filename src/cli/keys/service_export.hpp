@@ -2,28 +2,21 @@
 // Reads the file of `keys resolve --from`, in which a service lists the operations that it has executed.
 
 #include <cstddef>
+#include <cstdint>
 #include <string>
-#include <string_view>
-#include <unordered_map>
+#include <vector>
+
+#include "core/export/settlement.hpp"
 
 namespace oncegate::cli {
 
-struct ExportLine {
-    std::size_t number = 0;  ///< The first line with this `match`, counted from 1.
-    std::size_t count = 0;   ///< The number of such lines.
-    std::string response;    ///< The members of the resolution in the first line, as a JSON object.
-};
-
-/// The lines of an export, by the match_text() of their `match`.
-using ExportLines = std::unordered_map<std::string, ExportLine>;
-
+/// The three vectors have one element for each line that is not blank.
 struct ServiceExport {
-    ExportLines lines;
-    std::string written_at;  ///< The file's modification time, in the format of a record's times.
+    std::vector<core::ExportLine> lines;
+    std::vector<std::size_t> numbers;    ///< The position in the file, counted from 1.
+    std::vector<std::string> responses;  ///< The members of the resolution, as a JSON object.
+    std::int64_t written_ms = 0;         ///< The file's modification time.
 };
-
-/// Returns the form in which a label and a `match` are compared. Only a UUID changes, to lower case.
-std::string match_text(std::string_view value);
 
 /// Reads and validates the whole file. Throws BadInput, which names the first invalid line.
 ServiceExport read_service_export(const std::string& path);

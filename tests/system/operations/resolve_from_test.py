@@ -2,8 +2,6 @@
 
 import codecs
 import json
-import os
-import pathlib
 import shlex
 import time
 import uuid
@@ -12,56 +10,12 @@ from unicodedata import normalize
 
 import pytest
 
+from tests.harness.export_case import DAY, ExportCase, line
 from tests.harness.http import response_bytes
 from tests.harness.proxy import run_command
-from tests.harness.records_case import RecordsCase, audit_events
+from tests.harness.records_case import audit_events
 from tests.harness.upstream import CLOSE, Gate
 from tests.harness.waiting import let_time_pass
-
-
-def line(match, **members):
-    return json.dumps({"match": match, "status": 201, "json": {"id": f"pay_{match}"}, **members})
-
-
-class ExportCase(RecordsCase):
-    def setUp(self):
-        super().setUp()
-        self.app, self.gate = self.setup_pair(policy={"record": {"labels": {"order": "json:/order"}}})
-        self.file = pathlib.Path(self.directory, "paid.jsonl")
-
-    def pay(self, key, order=None):
-        response = self.gate.post(key, json.dumps({"order": key if order is None else order}).encode())
-        let_time_pass(0.002, "the times of records have whole milliseconds")
-        return response
-
-    def block(self, key, order=None):
-        self.app.respond_once(CLOSE)
-        self.assertEqual(self.pay(key, order).status, 502)
-
-    def export(self, *lines):
-        self.file.write_text("".join(text + "\n" for text in lines), encoding="utf-8")
-        self.set_file_time()
-
-    def set_file_time(self):
-        """The kernel's clock for files is some milliseconds late, so the file could seem older than a record."""
-        os.utime(self.file, ns=(time.time_ns(),) * 2)
-
-    def arguments(self, since="1h"):
-        return "resolve", "--from", self.file, "--by", "order", "--route", "pay", "--since", since, "--reason", "ledger"
-
-    def preview(self, *options, since="1h"):
-        return self.gate.keys(*self.arguments(since), "--dry-run", *options)
-
-    def resolve(self, *options):
-        confirmation = json.loads(self.preview("--json").stdout)["confirm"]
-        return self.gate.keys(*self.arguments(), *options, "--confirm", confirmation)
-
-    def blocked(self):
-        return sorted(record["labels"].get("order", "") for record in self.records(self.gate, state="blocked"))
-
-    def assert_refused(self, result, pattern):
-        self.assertEqual((result.returncode, result.stdout), (1, ""), result)
-        self.assertRegex(result.stderr, pattern)
 
 
 class Resolution(ExportCase):
@@ -69,10 +23,10 @@ class Resolution(ExportCase):
         self.pay("done")
         for key in "abc":
             self.block(key)
-        self.export(line("done"), line("b"), line("yesterday"), line("yesterday"))
+        self.export(line("done"), line("b"), line("yesterday", DAY), line("yesterday", DAY))
         preview = self.preview()
         self.assertEqual(preview.returncode, 0, preview)
-        self.assertIn("Lines without a blocked record: 3. Blocked records without a line: 2.", preview.stdout)
+        self.assertIn("Lines without a blocked record: 4. Blocked records without a line: 2.", preview.stdout)
         self.assertNotIn("keys release", preview.stdout)
         self.assert_refused(self.gate.keys(*self.arguments()), "use --dry-run")
         self.assertEqual(self.blocked(), ["a", "b", "c"])
@@ -97,9 +51,10 @@ class Resolution(ExportCase):
         for key, order in (("uuid", identifier.upper()), ("large", large), ("text", "7"), ("case", "Ab"), ("raw", "é")):
             self.block(key, order)
         lines = [line(identifier, headers=[["Location", "/pay/1"]]), "",
-                 f' {{ "json" : {body} , "status":202,"match" : {large} }} ', " \t",
-                 line(7, headers={"content-type": "application/problem+json"}, status=402), line("Ac"),
-                 json.dumps({"match": "é", "status": 200, "body": "AP8=", "trailers": {"X-Sum": "1"}})]
+                 f' {{ "json" : {body} , "status":202,"match" : {large}, "time":{time.time()} }} ', " \t",
+                 line(7, headers={"content-type": "application/problem+json"}, status=402), line("Ac", DAY),
+                 json.dumps({"match": "é", "time": time.time(), "status": 200, "body": "AP8=",
+                             "trailers": {"X-Sum": "1"}})]
         self.file.write_bytes(codecs.BOM_UTF8 + "\r\n".join(lines).encode())
         self.set_file_time()
         result = self.resolve("--json")
@@ -128,7 +83,7 @@ class Resolution(ExportCase):
             self.assert_refused(result, r"incomplete.* 1 of the 2 requests .*\(order=omitted\)")
         self.assertEqual(self.blocked(), ["a"])
 
-    def test_an_ambiguous_record_stays_blocked_and_prevents_the_release_command(self):
+    def test_an_ambiguous_record_stays_blocked_and_is_not_released(self):
         self.pay("payment", "refunded")
         self.pay("fraction", 8.0)
         orders = ["refunded", "twice", "twice", "lines", 7.0, 8, " padded", "x" * 200, "a%20b", True]
@@ -143,7 +98,7 @@ class Resolution(ExportCase):
                      "2 lines have order=lines", "spell order=7.0", "it has no label order"):
             self.assertIn(text, result.stdout)
         self.assertEqual(result.stdout.count("stays blocked"), len(orders))
-        self.assertNotIn("keys release", result.stdout + result.stderr)
+        self.assertEqual(self.offered(result), ["unlisted"])
         self.assertEqual(len(self.blocked()), len(orders) + 1)
 
     def test_no_release_is_offered_for_a_request_that_is_newer_than_the_export(self):
@@ -168,7 +123,7 @@ class Resolution(ExportCase):
         result = self.resolve()
         self.assertEqual((result.returncode, result.stdout.count("another spelling")), (1, len(spellings)), result)
         self.assertIn("Blocked records without a line: 1.", result.stdout)
-        self.assertNotIn("keys release", result.stdout + result.stderr)
+        self.assertEqual(self.offered(result), ["C1"])
         self.assertEqual(len(self.blocked()), len(spellings) + 1)
 
     def assert_only_the_control_is_resolved(self, orders, matches):
@@ -232,14 +187,12 @@ class Resolution(ExportCase):
 
     def test_no_release_is_offered_for_an_empty_export(self):
         self.block("a")
-        self.export()
+        self.export(has_old_line=False)
         result = self.preview()
-        self.assertIn("the export is empty", result.stdout)
-        self.assertNotIn("keys release", result.stdout + result.stderr)
-        self.export(line("yesterday"))
-        self.assertIn("keys release", self.preview().stdout)
+        self.assertIn("no line is older than the record", result.stdout)
+        self.assertEqual(self.offered(result), [])
 
-    def test_no_release_is_offered_while_it_could_select_a_request_that_is_in_flight(self):
+    def test_the_release_does_not_select_a_request_that_was_in_flight(self):
         self.block("a")
         finish = Gate()
         self.app.respond_once(finish, CLOSE)
@@ -251,10 +204,10 @@ class Resolution(ExportCase):
             self.export(line("running"))
             result = self.resolve()
             finish.set()
-        self.assertEqual(result.returncode, 1, result)
-        self.assertIn("still in flight", result.stdout)
-        self.assertNotIn("keys release", result.stdout)
-        self.assertIn("keys release", self.resolve().stdout)
+        self.assertIn("In flight: 1 record", result.stdout)
+        self.assertEqual(self.blocked(), ["a", "b", "running"])
+        self.assertEqual(self.offered(result), ["a", "b"])
+        self.assertEqual(self.offered(self.resolve()), ["a", "b"])
         self.assertEqual(self.blocked(), ["a", "b"])
 
 
@@ -274,10 +227,23 @@ class Refusals(ExportCase):
             ('{"match": "b", "match": "c", "status": 201}', '"match" is repeated'),
             (line("b", json="x" * (8 << 20)), "8 MiB"), ("\ufeff" + line("b"), "byte order mark"),
             (line("b") + "\r" + line("c"), "instead of CR"),
+            (line("b", json=[float("nan")]), "JSON has no NaN"), (line("b", json=-float("inf")), "or Infinity"),
+            (line("b") + ",", "trailing comma"), (line("b")[:-1] + ", }", "trailing comma"),
+            (line("b") + " // checked", "remove the comment"), ("# match, time", "remove the comment"),
+            ("{'match': 'b'}", "double quotes"), (line("b", json='say "a"').replace("\\", "\\\\"), "mysql with --raw"),
+            (line("NaN,} //")[:-1], "one object on each line"), ("JSON_OBJECT('match', id)", "without a header"),
+            ('{"match": "b", "status": 204}', '"time" is required.*{"match": 1042, "time": '),
+            (line("b", time=None), '"time" is required'), (line("b", time=20260131120000), '"time" must be'),
+            (line("b", time="2026-01-31"), '"time" must be'),
+            (line("b", time="2026-01-31 12:00:00 CET"), '"time" must be'),
+            (line("b", time="2026-01-31 12:00:00.25"), "no time zone.*AT TIME ZONE.*CONCAT.*UNIX_TIMESTAMP"),
         ):
             with self.subTest(text[:80]):
                 self.export(line("a"), "", text)
                 self.assert_refused(self.gate.keys(*self.arguments(), "--confirm", confirmation), f"line 3 .*{cause}")
+        for text in ("order,status\n7,201", "7;201", '"{""match"" : 7, ""status"" : 201}"'):
+            self.file.write_text(text, encoding="utf-8")
+            self.assert_refused(self.preview(), 'CSV, which has no responses; .*{"match": 1042')
         self.file.write_text(line("a"), encoding="utf-16")
         self.assert_refused(self.preview(), "UTF-16")
         for encoding in ("utf-16-le", "cp1252"):
@@ -292,6 +258,9 @@ class Refusals(ExportCase):
             index = arguments.index(option)
             self.assert_refused(self.gate.keys(*arguments[:index], *arguments[index + 2:]), option)
         self.assert_refused(self.preview("--status", "201"), "--status")
+        self.assert_refused(self.preview("--endpoint", "/pay"), "--endpoint must be a method and a path")
+        self.assert_refused(self.preview("--endpoint", "POST /v1/pay"), r"as in 'POST /\*/pay'")
+        self.assert_refused(self.gate.keys("resolve", "ID", "--status", "5xx", "--reason", "x"), "must be a number")
         self.assert_refused(self.preview(since="yesterday"), "--since must be")
         self.assert_refused(self.gate.keys("resolve", "ID", "--status", "201", "--dry-run"), "--from")
         self.assert_refused(self.gate.keys("resolve", "ID", "--reason", "x"), "--status is required")

@@ -1,4 +1,4 @@
-#include "cli/keys/label_spelling.hpp"
+#include "core/export/label_spelling.hpp"
 
 #include <fmt/format.h>
 
@@ -7,11 +7,13 @@
 #include <charconv>
 #include <cmath>
 #include <limits>
-#include <ranges>
 
+#include "base/json/document.hpp"
 #include "base/text/ascii.hpp"
+#include "core/key/syntax.hpp"
+#include "core/record/summary.hpp"
 
-namespace oncegate::cli {
+namespace oncegate::core {
 
 namespace {
 
@@ -81,6 +83,21 @@ std::string_view first_characters(std::string_view text, std::size_t count) {
 
 }  // namespace
 
+std::string match_text(std::string_view value) { return is_uuid(value) ? base::to_lower(value) : std::string(value); }
+
+bool is_exact_label(std::string_view label) {
+    RequestSummary summary;
+    summary.labels.push_back({"", std::string(label)});
+    return !exact_label(summary, "").empty();
+}
+
+std::string likely_match(std::string_view label) {
+    if (is_exact_label(label)) return match_text(label);
+    const auto text = base::trim_ows(label);
+    const auto number = base::json_text_at(text, "");
+    return number.kind == base::JsonText::Kind::number ? number.value : match_text(text);
+}
+
 std::string loose_form(std::string_view value) {
     std::string text;
     for (; !value.empty(); value.remove_prefix(1)) {
@@ -104,17 +121,17 @@ bool has_fraction(std::string_view label) {
     return base::consume(label, '.') && !integer_digits(label).empty();
 }
 
-PossibleLosses::PossibleLosses(const ExportLines& lines)
-    : roundings_{stored_as<float>, printed_as<float>, printed_as<double>, in_spreadsheet} {
-    for (const auto& text : std::views::keys(lines)) {
-        width_ = std::max<std::size_t>(width_, std::ranges::count_if(text, starts_character));
-        const auto digits = integer_digits(text);
-        if (digits.empty()) continue;
-        const auto zeros = static_cast<int>(digits.size() - digits.find_last_not_of('0') - 1);
-        final_zeros_ = std::min(final_zeros_.value_or(zeros), zeros);
-        if (digits.size() <= 6) continue;  // Every rounding keeps such a number.
-        std::erase_if(roundings_, [&](Rounding round) { return !std::ranges::contains(round(digits), digits); });
-    }
+PossibleLosses::PossibleLosses()
+    : roundings_{stored_as<float>, printed_as<float>, printed_as<double>, in_spreadsheet} {}
+
+void PossibleLosses::add_value(std::string_view text) {
+    width_ = std::max<std::size_t>(width_, std::ranges::count_if(text, starts_character));
+    const auto digits = integer_digits(text);
+    if (digits.empty()) return;
+    const auto zeros = static_cast<int>(digits.size() - digits.find_last_not_of('0') - 1);
+    final_zeros_ = std::min(final_zeros_.value_or(zeros), zeros);
+    if (digits.size() <= 6) return;  // Every rounding keeps such a number.
+    std::erase_if(roundings_, [&](Rounding round) { return !std::ranges::contains(round(digits), digits); });
 }
 
 std::vector<std::string> PossibleLosses::forms_of(std::string_view label) const {
@@ -141,4 +158,4 @@ std::vector<std::string> PossibleLosses::forms_of(std::string_view label) const 
     return forms;
 }
 
-}  // namespace oncegate::cli
+}  // namespace oncegate::core

@@ -7,9 +7,17 @@
 #include <string_view>
 #include <vector>
 
-#include "cli/keys/service_export.hpp"
+namespace oncegate::core {
 
-namespace oncegate::cli {
+/// Returns the form in which a label and the `match` of a line are compared. Only a UUID changes, to lower case.
+std::string match_text(std::string_view value);
+
+/// Returns true if exact_label() accepts the value.
+bool is_exact_label(std::string_view label);
+
+/// Returns the match_text() that the service may have written for a label. For example, the line of a record with the
+/// label " 7.0" can have 7, and must not be used for another record with the label 7.
+std::string likely_match(std::string_view label);
 
 /// Returns the same text for values that a column type or a spreadsheet may have turned into each other, such as "007",
 /// "7.00" and "7 ". It ignores case, punctuation, spaces, leading zeros, non-ASCII characters and a number's notation.
@@ -25,7 +33,10 @@ bool has_fraction(std::string_view label);
 /// that the service keeps more than six digits, so the line 1234560 cannot belong to the label 1234561.
 class PossibleLosses {
  public:
-    explicit PossibleLosses(const ExportLines& lines);
+    PossibleLosses();
+
+    /// Rules out the losses that would have changed `text`, which is the match_text() of a line.
+    void add_value(std::string_view text);
 
     /// Returns the loose_form() of `label`, and of each value that remains of it after such a loss.
     std::vector<std::string> forms_of(std::string_view label) const;
@@ -38,4 +49,4 @@ class PossibleLosses {
     std::vector<Rounding> roundings_;
 };
 
-}  // namespace oncegate::cli
+}  // namespace oncegate::core

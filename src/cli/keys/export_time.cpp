@@ -1,0 +1,54 @@
+#include "cli/keys/export_time.hpp"
+
+#include <charconv>
+#include <cmath>
+#include <optional>
+#include <string>
+
+#include "admin/records/json.hpp"
+#include "base/text/ascii.hpp"
+#include "cli/keys/api.hpp"
+
+namespace oncegate::cli {
+
+namespace {
+
+/// Only the years 2001 to 2286 are accepted, so that the unit is certain, and 20260131120000 is not taken for one.
+std::optional<std::int64_t> parse_unix_time(std::string_view text) {
+    double number = 0;
+    const auto [end, error] = std::from_chars(text.begin(), text.end(), number);
+    if (error != std::errc() || end != text.end()) return std::nullopt;
+    for (const double ms : {number * 1000, number}) {
+        if (ms >= 1e12 && ms < 1e13) return std::llround(ms);
+    }
+    return std::nullopt;
+}
+
+/// Converts a zone such as "+01", " +0100" or " UTC" to the form of RFC 3339.
+std::string standard_zone(std::string_view text) {
+    std::string zone(base::trim_ows(text));
+    if (zone == "UTC") return "Z";
+    if (zone.size() == 3) zone += "00";
+    if (zone.size() == 5) zone.insert(3, ":");
+    return zone;
+}
+
+}  // namespace
+
+std::int64_t parse_export_time(std::string_view text) {
+    if (const auto time = parse_unix_time(text)) return *time;
+    constexpr auto seconds_end = std::string_view("2026-01-31 12:00:00").size();
+    const std::string local(text.substr(0, text.find_first_not_of(".0123456789", seconds_end)));
+    const auto zone = standard_zone(text.substr(local.size()));
+    if (const auto time = admin::parse_time(local + zone)) return *time;
+    if (zone.empty() && admin::parse_time(local + 'Z'))
+        throw BadInput(
+            "\"time\" has no time zone; for a column in UTC, export created_at AT TIME ZONE 'UTC' in PostgreSQL, "
+            "CONCAT(created_at, 'Z') in MySQL, or created_at || 'Z' in SQLite; for a column in MySQL's own time zone, "
+            "export UNIX_TIMESTAMP(created_at)");
+    throw BadInput(
+        "\"time\" must be a time with an offset, such as \"2026-01-31 12:00:00+01\", or a Unix time in seconds or "
+        "milliseconds");
+}
+
+}  // namespace oncegate::cli
