@@ -381,8 +381,14 @@ class Console(SystemCase):
         self.click("#bulk td.request a")
         self.wait_for_text("#record-state .bad", "500")
         self.wait_for_text("#advice", "may have executed")
+        self.wait_for_text("#request", "order: the request had no such value")
+        self.assertNotRegex(self.wait_for_texts("#request", 1)[0], "Request ID|add a label")
+
+        self.instance.request("POST", "/hooks", keyed("event"), b"{}")
+        self.browser.evaluate("location.hash = '#/records?route=hooks'")
+        self.wait_for_text("#results tbody tr", "/hooks")
+        self.click("#results td.request a")
         self.wait_for_text("#request", "add a label")
-        self.assertNotIn("Request ID", self.wait_for_texts("#request", 1)[0])
 
     @pytest.mark.full
     @pytest.mark.needs("chromium", "node")
