@@ -16,55 +16,56 @@ namespace {
 
 struct ProbeResponse {
     core::ProbeResult result = core::ProbeResult::inconclusive;
-    codec::BufferedResponse response;  ///< The response to record if the result is `done`.
-    std::string cause = {};            ///< Explains an inconclusive result to operators.
+    codec::BufferedResponse response = {};  ///< The response to record if the result is `done`.
+    std::string cause = {};                 ///< Explains an inconclusive result to operators.
+    bool has_failed = false;                ///< The probe was not sent, or the upstream could not answer it.
 };
 
-ProbeResponse inconclusive(std::string cause) { return {core::ProbeResult::inconclusive, {}, std::move(cause)}; }
+ProbeResponse failed(std::string cause) { return {.cause = std::move(cause), .has_failed = true}; }
 
 /// Sends the probe for one form of the key. `original` describes the first attempt.
 Task<ProbeResponse> send_probe(const proxy::RequestContext& request, std::string_view key, const core::Record& record,
                                const core::RequestSummary& original) {
     const auto& rule = request.route.policy->ask;
     const auto probe = core::make_probe(rule, key, original);
-    if (!probe) co_return inconclusive("probe not sent because " + probe.error().message);
+    if (!probe) co_return failed("probe not sent because " + probe.error().message);
     if (rule.post && core::omits_parameter(request.route.policy->key, *probe, request.head().target))
-        co_return inconclusive("probe not sent because the request has a query parameter that ask.get lacks");
+        co_return failed("probe not sent because the request has a query parameter that ask.get lacks");
 
     // The client may receive the probe's response, so it must be allowed to request the same URL itself.
-    auto get = proxy::route_subrequest(request, probe->target);
-    if (!get || !routing::has_edits_of(get->route, request.route, probe->target))
-        co_return inconclusive("probe not sent because no suitable route accepts its GET; run oncegate check");
-    auto head = proxy::make_subrequest(request, probe->target);
+    auto get = proxy::route_subrequest(request, *probe);
+    if (!get || !routing::has_edits_of(get->route, request.route, *probe))
+        co_return failed("probe not sent because no suitable route accepts its GET; run oncegate check");
+    auto head = proxy::make_subrequest(request, *probe);
     for (const auto field : request.head().fields) {
         const bool selects_target =
             core::is_operation_header(field.name) || base::iequals(field.name, "Content-Profile");
         if (rule.post && selects_target && !head.fields.find(field.name))
-            co_return inconclusive(fmt::format("probe not sent because a GET cannot have the header {}", field.name));
+            co_return failed(fmt::format("probe not sent because a GET cannot have the header {}", field.name));
     }
     if (!rule.result.empty()) {
         head.fields.set("Accept", "application/json");
         head.fields.set("Accept-Encoding", "identity");
     }
     head.fields.set("Cache-Control", "no-cache");
-    const auto authorized = co_await proxy::authorize(*get, probe->target);
-    if (!authorized)
-        co_return inconclusive("probe not sent because authorization failed for the URL configured in ask.get");
+    const auto authorized = co_await proxy::authorize(*get, *probe);
+    if (!authorized) co_return failed("probe not sent because authorization failed for the URL configured in ask.get");
     get->edit_request(head.fields);
     auto response = co_await proxy::subrequest(request, std::move(head));
-    if (!response) co_return inconclusive(response.error().message);
+    if (!response) co_return failed(response.error().message);
     // The request may have waited for the upstream, so it can have been sent as late as the end of its lease.
     const std::chrono::milliseconds age(std::max<std::int64_t>(record.now_ms - record.lease_until_ms, 0));
-    auto result = core::classify_probe(rule, response->head.status, age);
+    const int status = response->head.status;
+    auto result = core::classify_probe(rule, status, age);
     if (result == core::ProbeResult::inconclusive)
-        co_return inconclusive(fmt::format("status {}", response->head.status));
-    if (!rule.result.empty()) {
-        auto selected = core::select_probe_result(rule, probe->identifier, response->head.fields, response->body);
-        if (!selected) co_return inconclusive(selected.error().message);
+        co_return ProbeResponse{.cause = fmt::format("status {}", status), .has_failed = status >= 500};
+    if (result == core::ProbeResult::done && !rule.result.empty()) {
+        auto selected = core::select_probe_result(rule, key, response->head.fields, response->body);
+        if (!selected) co_return ProbeResponse{.cause = selected.error().message};
         if (selected->empty()) result = core::classify_absence(rule, age);
         response->body = std::move(*selected);
-        core::describe_probe_result(response->head.fields);
     }
+    core::describe_probe_result(rule, response->head, response->body);
     if (&get->route != &request.route) get->edit_response(response->head);
     co_return ProbeResponse{result, std::move(*response)};
 }
@@ -72,20 +73,22 @@ Task<ProbeResponse> send_probe(const proxy::RequestContext& request, std::string
 /// Sends the probes of core::plan_probes(), and returns their combined result.
 Task<ProbeResponse> probe_outcome(store::Store& store, const KeyedRequest& keyed, const core::Record& record) {
     const auto& rule = keyed.request.route.policy->ask;
-    // `record` may lack the summary, and the retry's labels and spelling can differ from those of the first attempt.
+    // `record` may lack the summary, and the retry's path and spelling can differ from those of the first attempt.
     const auto found = co_await lookup(keyed.request, store, record.id);
     const bool is_same = found && *found && (*found)->created_ms == record.created_ms;
     const auto summary = is_same ? core::decode_summary((*found)->summary) : std::nullopt;
-    if (!summary && rule.post) co_return inconclusive("probe not sent because the record's labels cannot be read");
+    if (!summary && rule.post) co_return failed("probe not sent because the record's path cannot be read");
     const auto original = summary.value_or(core::RequestSummary());
-    const auto plan = core::plan_probes(rule, keyed.identity.key, original.key_spelling, keyed.identity.spelling);
-    ProbeResponse last;
+    const auto plan = core::plan_probes(keyed.identity.key, original.key_spelling, keyed.identity.spelling);
+    ProbeResponse all{core::ProbeResult::not_done};
     for (const auto& key : plan.keys) {
-        last = co_await send_probe(keyed.request, key, record, original);
-        if (last.result == core::ProbeResult::done || last.result == core::ProbeResult::inconclusive) co_return last;
+        auto probe = co_await send_probe(keyed.request, key, record, original);
+        if (probe.result == core::ProbeResult::done || probe.has_failed) co_return probe;
+        // A later form can still confirm the operation, but it cannot prove its absence.
+        if (all.result != core::ProbeResult::inconclusive) all = std::move(probe);
     }
-    if (!plan.proves_absence) co_return inconclusive("the first attempt may have spelled the key differently");
-    co_return last;
+    if (plan.proves_absence || all.result == core::ProbeResult::inconclusive) co_return all;
+    co_return failed("the first attempt may have spelled the key differently");
 }
 
 }  // namespace

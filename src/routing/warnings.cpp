@@ -206,7 +206,7 @@ void warn_about_get(const Route& route, std::vector<std::string>& messages) {
                     route.name));
 }
 
-/// A premature or misdirected outcome probe gets 404, after which the request is executed again.
+/// A premature or misdirected outcome probe can report a wrong outcome.
 void warn_about_probe(const Config& config, const Route& route, std::vector<std::string>& messages) {
     const auto& ask = route.policy->ask;
     const auto path = std::string_view(ask.get).substr(0, ask.get.find('?'));
@@ -220,7 +220,9 @@ void warn_about_probe(const Config& config, const Route& route, std::vector<std:
                         "upstream, host, rewrite, forwarding_headers and headers.request; add one",
                         route.name, path));
     }
-    if (route.response_timeout.value_or(config.upstreams[route.upstream].timeouts.response) > ask.not_done_after) {
+    // `release_if_empty` relies on a unique index, which also stops the retry of a request that is still running.
+    const auto timeout = route.response_timeout.value_or(config.upstreams[route.upstream].timeouts.response);
+    if (timeout > ask.not_done_after && !ask.release_if_empty) {
         messages.push_back(
             fmt::format("route '{}': timeouts.response exceeds ask.not_done_after ({}), so a probe can misreport a "
                         "request that is still running; raise ask.not_done_after",
@@ -228,8 +230,8 @@ void warn_about_probe(const Config& config, const Route& route, std::vector<std:
     }
     if (!ask.post && route.match.path.value_or(http::PathPattern()).text().ends_with("/**")) {
         messages.push_back(
-            fmt::format("route '{}': the probe applies to all of its paths, so a request that ask.get cannot "
-                        "find can execute again; set ask.post to the path of the requests that it finds",
+            fmt::format("route '{}': the probe applies to all of its paths, so it can misreport a request that "
+                        "ask.get cannot find; set ask.post to the path of the requests that it finds",
                         route.name));
     }
     if (ask.post && route.match.path && ask.post->common_examples(*route.match.path).empty()) {

@@ -155,6 +155,10 @@ TEST_CASE("check warns if an outcome probe can miss an executed request") {
     CHECK(warns_once(load_routes({pay_all + ask + ", rewrite: { prefix: /pay, to: /pay/v1 }"}), "/pay/v1/v1/{key}"));
     CHECK(warns_once(load_routes({pay_all + ask}, ", timeouts: { response: 61s }"), "raise ask.not_done_after"));
     CHECK(routing::warnings(load_routes({pay_all + ask + ", timeouts: { response: 60s }"})).empty());
+    const std::string unique_index =
+        ", idempotency: { scope: [route], unknown_outcome: ask, ask: { get: '/pay?id={key}', post: /pay, "
+        "result: /*/id, release_if_empty: true, not_done_after: 5s } }";
+    CHECK(routing::warnings(load_routes({pay_all + unique_index})).empty());
 }
 
 TEST_CASE("check warns if no route would send the outcome probe as it sends a client's GET") {

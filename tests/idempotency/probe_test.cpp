@@ -25,6 +25,7 @@ void enable_probe(config::Config& config) {
     auto& policy = *config.routes[0].policy;
     policy.unknown_outcome = core::UnknownOutcomeRule::ask;
     policy.ask.get = "/payments/by-key/{key}";
+    policy.ask.not_done = {404};
     policy.ask.not_done_after = {};
 }
 

@@ -183,10 +183,8 @@ void Checker::create_keys() {
         if (scenario.kind == Kind::contention) continue;
         key.has_large_request = chance(4);
         key.is_compressed = chance(15);
-        if (scenario.lookup == Lookup::label && chance(35)) key.label = export_label;
-        key.has_unsafe_label = scenario.lookup == Lookup::label && chance(25);
-        if (key.has_unsafe_label)
-            key.label = one_of<std::string>({"", "..", "a/b", "a%2Fb", "a\\tb", std::string(200, 'x')});
+        if (scenario.lookup == Lookup::lagging_key && chance(index == 0 ? 70 : 25))
+            key.name = index == 0 ? std::string(export_key) : one_of<std::string>({"a/", "a%2F"}) + key.name;
         key.needs_slash = scenario.follows_redirects() && !scenario.stores_requests() && chance(40);
         if (scenario.kind == Kind::ordered || scenario.is_overloaded) continue;
 
@@ -605,7 +603,7 @@ void Checker::check_error(const ClientRequest& request, const Message& message) 
                "{} was rejected, although it has the credentials of its record", request.id.text());
         reach(key.callers.size() > 1 ? Reached::other_caller : Reached::refreshed_token_refused);
     }
-    reach(Reached::protected_label, key.label == export_label && code == R"("outcome-unknown")");
+    reach(Reached::protected_key, key.name == export_key && code == R"("outcome-unknown")");
     check_refusal(request, message);
     check_error_cause(request, message);
     if (world().scenario.stores_requests()) return;  // A background delivery can send the same request.

@@ -132,8 +132,7 @@ struct Key {
     core::RecordId id{};        ///< Known after the first claim.
     int entity = 0;
     int sequence = 0;
-    bool lacks_sequence = false;    ///< The message is delivered without ordering.
-    bool has_unsafe_label = false;  ///< No probe may contain the label.
+    bool lacks_sequence = false;  ///< The message is delivered without ordering.
     bool has_large_request = false;
     bool is_compressed = false;
     bool needs_slash = false;    ///< The upstream redirects every request to a trailing slash, before any effect.

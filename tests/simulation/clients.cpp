@@ -85,8 +85,8 @@ void inspect_record(Key& key) {
     call_admin_api("GET " + record_path(key), "", [&key](const Message* response) {
         if (response == nullptr || response->status() != 200) return;
         const auto state = json_member(response->body, "state");
-        if (state != R"("tombstone")" && !key.has_large_request && !key.has_unsafe_label &&
-            key.payloads == std::set<int>{usual_payload} && json_member(response->body, "request") != "null")
+        if (state != R"("tombstone")" && !key.has_large_request && key.payloads == std::set<int>{usual_payload} &&
+            json_member(response->body, "request") != "null")
             expect(json_member(response->body, "order") == fmt::format("\"{}\"", key.label), key.index,
                    "the admin API does not show the label of the record");
         const bool needs_operator = state == R"("unknown")" || state == R"("undelivered")";
@@ -137,9 +137,8 @@ Client::Client(int number, const Key& key, Time start)
         id_.payload = scenario.lookup == Lookup::key && scenario.fingerprint_change_rate == 0 && chance(40)
                           ? other_operation
                           : other_amount;
-    // The proxy finds neither an exposed key nor a label in an opaque body.
-    const bool may_be_opaque =
-        scenario.key_format != KeyFormat::exposed && scenario.lookup == Lookup::key && scenario.kind != Kind::ordered;
+    // The proxy finds neither an exposed key nor an entity in an opaque body.
+    const bool may_be_opaque = scenario.key_format != KeyFormat::exposed && scenario.kind != Kind::ordered;
     if (may_be_opaque && chance(key.index == 0 ? 30 : 2)) id_.payload = opaque_body;
     if (scenario.follows_redirects() && !scenario.is_async() && !key.needs_slash && chance(15))
         id_.payload |= other_query;

@@ -235,12 +235,12 @@ WRAP("_ZN8oncegate4core12make_problemENS0_11ProblemKindENSt7__cxx1112basic_strin
 using ProbeElement = Result<std::string, Error>;
 // clang-format off
 WRAP("_ZN8oncegate4core19select_probe_resultB5cxx11ERKNS0_7AskRuleESt17basic_string_viewIcSt11char_traitsIcEERKNS_4http6FieldsES7_",
-     ProbeElement, select_probe_result, const AskRule& rule, std::string_view identifier, const http::Fields& fields,
+     ProbeElement, select_probe_result, const AskRule& rule, std::string_view key, const http::Fields& fields,
      std::string_view body) {
     // clang-format on
     auto changed = rule;
     if (active_fault == "empty-list-releases-key") changed.release_if_empty = true;
-    return real_select_probe_result(changed, identifier, fields, body);
+    return real_select_probe_result(changed, key, fields, body);
 }
 
 WRAP("_ZN8oncegate4core8classifyERKNS0_6PolicyERKSt7variantIJNS0_7FailureENS0_16UpstreamResponseEEENS0_12AttemptFactsE",
@@ -269,7 +269,9 @@ WRAP("_ZN8oncegate4core8classifyERKNS0_6PolicyERKSt7variantIJNS0_7FailureENS0_16
 
 WRAP("_ZN8oncegate4core14classify_probeERKNS0_7AskRuleESt8optionalIiENSt6chrono8durationIlSt5ratioILl1ELl1000EEEE",
      ProbeResult, classify_probe, const AskRule& rule, std::optional<int> status, milliseconds age) {
-    return real_classify_probe(rule, status, active_fault == "probe-ignores-age" ? rule.not_done_after : age);
+    auto changed = rule;
+    if (active_fault == "404-releases-key") changed.not_done = {404};
+    return real_classify_probe(changed, status, active_fault == "probe-ignores-age" ? rule.not_done_after : age);
 }
 
 // clang-format off
@@ -307,9 +309,9 @@ WRAP("_ZN8oncegate4core21compare_with_redirectERKNS0_6RecordERKNS_4http11Request
     return real_compare_with_redirect(record, request);
 }
 
-WRAP("_ZN8oncegate4core11plan_probesERKNS0_7AskRuleESt17basic_string_viewIcSt11char_traitsIcEENS0_11KeySpellingES8_",
-     ProbePlan, plan_probes, const AskRule& rule, std::string_view key, KeySpelling first, KeySpelling retry) {
-    return real_plan_probes(rule, key, active_fault == "probe-ignores-spelling" ? KeySpelling::plain : first, retry);
+WRAP("_ZN8oncegate4core11plan_probesESt17basic_string_viewIcSt11char_traitsIcEENS0_11KeySpellingES5_", ProbePlan,
+     plan_probes, std::string_view key, KeySpelling first, KeySpelling retry) {
+    return real_plan_probes(key, active_fault == "probe-ignores-spelling" ? KeySpelling::plain : first, retry);
 }
 
 WRAP("_ZN8oncegate4core16arrival_sort_keyB5cxx11ESt17basic_string_viewIcSt11char_traitsIcEEl", std::string, sort_key,

@@ -38,14 +38,14 @@ std::string_view choose_preset(const Scenario& scenario) {
 
 std::string_view ask_settings(Lookup lookup) {
     switch (lookup) {
-        case Lookup::key: return "get: '/status/{key}'";
-        case Lookup::label: return "get: '/status/{order}', post: '/{route}/first', not_done: 404";
+        case Lookup::key: return "get: '/status/{key}', not_done: 404";
+        case Lookup::lagging_key: return "get: '/status/{key}', post: '/{route}/first'";
         case Lookup::list:
-            return "get: '/status/?order={order}', post: '/{route}/first', result: /items/*/order, "
-                   "release_if_empty: true";
+            return "get: '/status/?key={key}', post: '/{route}/first', result: /items/*/key, status: 201, "
+                   "envelope: data, release_if_empty: true";
         case Lookup::lagging_list: break;
     }
-    return "get: '/status/?order={order}', post: '/{route}/first', result: /items/*/order";
+    return "get: '/status/?key={key}', post: '/{route}/first', result: /items/*/key";
 }
 
 std::string choose_fingerprint(const Scenario& scenario) {
@@ -220,7 +220,8 @@ Scenario::Scenario(Kind selected) : kind(selected), unknown_outcome(choose_unkno
     // The order of messages is defined only within a scope.
     if (kind != Kind::ordered)
         scope = one_of({KeyScope::route, KeyScope::caller, KeyScope::caller, KeyScope::verified});
-    if (kind == Kind::ask) lookup = one_of({Lookup::key, Lookup::label, Lookup::list, Lookup::lagging_list});
+    if (kind == Kind::ask) lookup = one_of({Lookup::key, Lookup::lagging_key, Lookup::list, Lookup::lagging_list});
+    if (lookup == Lookup::lagging_key) key_format = KeyFormat::guessable;  // Some of these keys name other paths.
     extra_scope = one_of({"", "", ", 'header:X-Region?'", ", 'cookie:region?'"});
     // The new target of a redirect would be in another scope.
     if (redirect_rate == 0 && kind != Kind::contention && chance(20)) extra_scope = ", path";
@@ -271,7 +272,7 @@ Scenario::Scenario(Kind selected) : kind(selected), unknown_outcome(choose_unkno
         has_small_budgets = false;
         upstream_fault_rate = one_of({10, 40});
     }
-    has_racing_probes = kind == Kind::ask && lookup != Lookup::lagging_list && chance(20);
+    has_racing_probes = kind == Kind::ask && !lookup_lags() && chance(20);
     if (!has_racing_probes) return;
     instances = 3;
     keys = 3;

@@ -36,14 +36,14 @@ inline constexpr std::string_view new_target = "next";
 inline constexpr std::string_view main_route = "pay";
 inline constexpr std::string_view refund_route = "refund";
 inline constexpr std::string_view observed_route = "watch";
-/// With this label, a lookup in the path reaches the upstream's export, which no client may read.
-inline constexpr std::string_view export_label = "EXPORT";
+/// With this key, a lookup in the path reaches the upstream's export, which no client may read.
+inline constexpr std::string_view export_key = "EXPORT";
 
 enum class KeyFormat : std::uint8_t { guessable, uuid, ulid, exposed };
 /// What separates the keys of a route: nothing, the claimed caller, or the user that an authorization service returns.
 enum class KeyScope : std::uint8_t { route, caller, verified };
-/// How an outcome probe finds an operation. An empty list proves nothing with `lagging_list`.
-enum class Lookup : std::uint8_t { key, label, list, lagging_list };
+/// How an outcome probe finds an operation. A lagging lookup can miss one, so its probe only confirms.
+enum class Lookup : std::uint8_t { key, lagging_key, list, lagging_list };
 /// Settings that an instance has only for some time, until the operator reloads it. The last three end
 /// background delivery, and last until the end of the run.
 enum class Change : std::uint8_t {
@@ -68,10 +68,8 @@ struct Scenario {
     bool allows_duplicates() const { return unknown_outcome == "retry"; }
     bool retries_server_errors(bool has_operation_id) const { return has_operation_id && !is_async(); }
     /// Returns true if an unknown outcome may need an operator.
-    bool may_hold() const {
-        return unknown_outcome == "hold" || mixes_policies || mixes_receipts || lookup == Lookup::label ||
-               lookup == Lookup::lagging_list;
-    }
+    bool may_hold() const { return unknown_outcome == "hold" || mixes_policies || mixes_receipts || lookup_lags(); }
+    bool lookup_lags() const { return lookup == Lookup::lagging_key || lookup == Lookup::lagging_list; }
     /// Returns true if the preset is one for events, which does not compare all credentials.
     bool has_event_preset() const { return preset == "webhook" || preset == "cloudevents"; }
     /// Returns true if the preset lists 300 to 599 as free statuses.

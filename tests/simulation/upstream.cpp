@@ -241,7 +241,7 @@ void Upstream::answer_get(Link& link, const Message& request) {
     }
     if (target == "/deny") return transmit(link, checker.add_response(id.key, id.caller, 403), how);
     // Like many frameworks, the upstream ignores the case of a path.
-    if (target.ends_with(export_label)) return transmit(link, checker.add_response(id.key, administrator, 200), how);
+    if (target.ends_with(export_key)) return transmit(link, checker.add_response(id.key, administrator, 200), how);
     if (target != "/status/current") return answer_probe(link, id, target);
     how.status = upstream_fault() && chance(20) ? 500 : 200;
     transmit(link, checker.add_response(id.key, id.caller, 201), how);
@@ -253,38 +253,40 @@ void Upstream::answer_probe(Link& link, const RequestId& id, std::string_view ta
     const auto lookup = world().scenario.lookup;
     note(id.key, "upstream: receives the outcome probe {}", target);
     reach(Reached::outcome_probe);
-    reach(Reached::label_lookup, lookup != Lookup::key);
-    expect(
-        lookup == Lookup::key ? base::to_lower(target).contains(base::to_lower(key.name)) : target.ends_with(key.label),
-        id.key, "the probe names another operation");
-    expect(!key.has_unsafe_label, id.key, "a probe was sent for an unsafe label");
+    const bool is_list = lookup == Lookup::list || lookup == Lookup::lagging_list;
+    reach(Reached::list_lookup, is_list);
+    expect(key.name.find_first_of("/%") == std::string::npos, id.key, "a probe was sent for an unsafe key");
+    expect(base::to_lower(target).contains(base::to_lower(key.name)), id.key, "the probe names another operation");
     checker.on_probe(id.key);
     const auto executed = executed_at_.find(id.key);
     bool is_found = executed != executed_at_.end() && executed->second <= now();
     // The upstream stores a key in the case in which it was sent, and keeps the quotes of every second key.
-    const auto has_spelling = [&](const Attempt& attempt) {
+    const auto stored_key = [&](const Attempt& attempt, std::string_view quote) {
         const auto& sent = attempt.key_header;
-        return attempt.is_executed && target == fmt::format("/status/{0}{1}{0}", id.key % 2 == 0 ? "%22" : "",
-                                                            sent.substr(1, sent.size() - 2));
+        return fmt::format("{0}{1}{0}", id.key % 2 == 0 ? quote : "", sent.substr(1, sent.size() - 2));
     };
-    if (lookup == Lookup::key && std::ranges::none_of(key.attempts, has_spelling)) is_found = false;
-    if (lookup == Lookup::lagging_list && chance(30)) is_found = false;
+    const auto stored = std::ranges::find_if(key.attempts, [&](const Attempt& attempt) {
+        return attempt.is_executed && target.substr(target.find_last_of("/=") + 1) == stored_key(attempt, "%22");
+    });
+    if (stored == key.attempts.end() || (world().scenario.lookup_lags() && chance(30))) is_found = false;
     auto& response = checker.add_response(id.key, id.caller, is_found ? 200 : 404);
     Transmission how;
     how.delay = random_between(1ms, upstream_fault() && chance(20) ? 1s : 10ms);
-    if (lookup == Lookup::list || lookup == Lookup::lagging_list) {
+    if (is_list) {
         // A server that ignores the filter returns the orders of other callers.
         const bool ignores_filter = upstream_fault() && chance(20);
         if (ignores_filter) response.caller = -1;
-        response.status = 200;
-        response.text =
-            fmt::format(R"({{"element":{},"order":"{}"}})", response.index, ignores_filter ? "x" : key.label);
-        auto items = is_found || ignores_filter ? response.text : "";
+        const auto element = fmt::format(R"({{"element":{},"key":"{}"}})", response.index,
+                                         is_found && !ignores_filter ? stored_key(*stored, R"(\")") : "x");
+        how.status = 200;
+        response.status = lookup == Lookup::list ? 201 : 200;
+        response.text = lookup == Lookup::list ? fmt::format(R"({{"data":{}}})", element) : element;
+        auto items = is_found || ignores_filter ? element : "";
         if (ignores_filter && chance(50)) items += "," + items;
         how.body = fmt::format(R"({{"items":[{}],"next_page_url":null}})", items);
     }
     if (upstream_fault() && chance(20)) how.status = 500;
-    if (is_found && how.status == 0 && how.delay <= 10ms && response.caller == id.caller)
+    if (is_found && how.status != 500 && how.delay <= 10ms && response.caller == id.caller)
         checker.request_of(id).is_found_by_probe = true;
     transmit(link, response, how);
 }

@@ -7,7 +7,6 @@
 #include "base/result.hpp"
 #include "base/text/ascii.hpp"
 #include "core/policy/presets.hpp"
-#include "core/record/probe.hpp"
 #include "core/record/summary.hpp"
 
 namespace oncegate::config {
@@ -84,7 +83,7 @@ std::string show_scope_limit(const Policy& policy) {
 void read_statuses(const Node& node, Diagnostics& errors, StatusSet& statuses) {
     StatusSet all, conditional, removed;
     const bool is_list = node.type->shape == ValueType::Shape::list;
-    const auto items = list_items(node, errors, is_list ? "" : "must contain at least one status");
+    const auto items = list_items(node, errors);
     std::size_t changes = 0;
     for (const Node* item : items) {
         auto entry = text(*item, errors);
@@ -110,17 +109,28 @@ void read_statuses(const Node& node, Diagnostics& errors, StatusSet& statuses) {
 std::optional<std::string> probe_path(const Node& node, Diagnostics& errors) {
     auto path = text(node, errors);
     if (!path || path->empty()) return path;
-    const auto placeholders = std::ssize(core::probe_placeholders(*path));
-    if (path->starts_with('/') && placeholders > 0 && std::ranges::count(*path, '{') == placeholders &&
-        std::ranges::count(*path, '}') == placeholders && path->find_first_of(" #\t\r\n") == std::string::npos)
+    if (path->starts_with('/') && path->contains('{') && path->rfind('{') < path->rfind('}') &&
+        std::ranges::count(*path, '{') == std::ranges::count(*path, '}') &&
+        path->find_first_of(" #\t\r\n") == std::string::npos)
         return path;
-    return errors.reject(node, "must be a path that contains {{key}} or a label, such as /payments/by-key/{{key}}");
+    return errors.reject(node, "must be a path that contains {{key}}, such as /payments/by-key/{{key}}");
 }
 
 std::optional<std::string> result_pointer(const Node& node, Diagnostics& errors) {
     auto pointer = json_pointer(node, errors);
-    if (!pointer || (pointer->contains("/*/") && std::ranges::count(*pointer, '*') == 1)) return pointer;
-    return errors.reject(node, "must have one * for the list's element, such as /results/*/order_id");
+    if (!pointer) return pointer;
+    // With /0/ in place of /*/, the whole list would be recorded.
+    if (pointer->contains("/*/") ? std::ranges::count(*pointer, '*') == 1
+                                 : !pointer->contains('*') && !pointer->contains("/0/"))
+        return pointer;
+    return errors.reject(node, "must be like /order_id for an object, or /results/*/order_id for a list");
+}
+
+std::optional<std::string> member_name(const Node& node, Diagnostics& errors) {
+    auto name = text(node, errors);
+    const auto is_plain = [](char c) { return base::is_alpha(c) || base::is_digit(c) || c == '_' || c == '-'; };
+    if (!name || std::ranges::all_of(*name, is_plain)) return name;
+    return errors.reject(node, "must be one name of letters, digits, _ or -, such as data");
 }
 
 std::string show_ask_post(const AskRule& rule) { return rule.post ? yaml_text(rule.post->text()) : ""; }
@@ -131,14 +141,16 @@ constexpr ValueType probe_statuses = single_or_list(status_type, "status or stat
 
 constexpr Setting<AskRule> ask_settings[] = {
     {"get", member<&AskRule::get>(), text_value("URL path with optional query", probe_path), required,
-     "The upstream URL that Oncegate requests with `GET` to find out whether an earlier request executed (a lookup by "
-     "label is experimental)."},
+     "The upstream URL that Oncegate requests with `GET` to find out whether an earlier request executed."},
     {"result", member<&AskRule::result>(), text_value("JSON pointer", result_pointer), none,
-     "The place of the requested value in a response that is a list, such as `/results/*/order_id`."},
+     "The place of the key in the response, such as `/order_id`, or `/results/*/order_id` in a list."},
+    {"status", member<&AskRule::status>(), integer(200, 299), "The status with which a found result is recorded."},
+    {"envelope", member<&AskRule::envelope>(), text_value("member name", member_name), none,
+     "The JSON member that holds the found object in the recorded response."},
     {"release_if_empty", member<&AskRule::release_if_empty>(), boolean,
      "Declares that an empty list at `ask.result` means that the original request was not executed."},
-    {"post", member<&AskRule::post, read_path, show_ask_post>(), text_value("path pattern"),
-     described("derived from `ask.get`"), "The path of the `POST` requests whose results `ask.get` finds."},
+    {"post", member<&AskRule::post, read_path, show_ask_post>(), text_value("path pattern"), described("all requests"),
+     "The path of the `POST` requests whose results `ask.get` finds."},
     {"not_done", member<&AskRule::not_done, read_statuses>(), probe_statuses,
      "The statuses from the `ask.get` URL that mean the original request was not executed."},
     {"not_done_after", member<&AskRule::not_done_after>(), duration(0s, 24h),
@@ -149,29 +161,14 @@ void read_ask(const Node& node, Diagnostics& errors, AskRule& rule) {
     rule = {};
     Section section(node, errors);
     if (section.read(ask_settings, rule).has_errors()) return;
-    const auto is_label = [](std::string_view name) { return name != "key"; };
-    const bool has_label = std::ranges::any_of(core::probe_placeholders(rule.get), is_label);
-    // A 404 response from a list means that the URL is wrong. A lookup by label only confirms by default.
-    if (!rule.result.empty() || (has_label && section.find("not_done") == nullptr)) rule.not_done = {};
-    if (rule.release_if_empty && rule.result.empty()) errors.add(node, "ask.release_if_empty requires ask.result");
+    const bool is_list = rule.result.contains('*');
+    if (rule.release_if_empty && !is_list) errors.add(node, "ask.release_if_empty requires ask.result with a *");
     if (rule.not_done.contains(200)) errors.add(node, "ask.not_done cannot contain 200, which means executed");
-    if (!rule.result.empty() && section.find("not_done") != nullptr)
-        errors.add(node, "ask.not_done cannot be combined with ask.result, because only an empty list is evidence");
-
-    std::string_view query = rule.get;
-    auto path = base::take_until(query, '?');
-    const auto filters = core::probe_placeholders(query);
-    if (rule.result.empty() && std::ranges::any_of(filters, is_label))
-        errors.add(node, "a label in the query requires ask.result, because an empty list also has status 200");
-    if (!rule.result.empty() && filters.size() > 1)
-        errors.add(node, "ask.result verifies one value, so the query of ask.get can have only one placeholder");
-    if (!rule.post && has_label) {
-        Node derived = *section.find("get");
-        if (filters.empty() && (path.ends_with('}') || path.ends_with("}/")))
-            path = path.substr(0, std::max<std::size_t>(path.rfind('/', path.rfind('{')), 1));
-        derived.text = path;
-        rule.post = read_path(derived, errors);
-    }
+    if (is_list && !rule.not_done.empty())
+        errors.add(node, "ask.not_done cannot be used with a list, whose 404 means that the URL is wrong");
+    if (rule.result.empty() && !rule.envelope.empty()) errors.add(node, "ask.envelope requires ask.result");
+    if (rule.result.empty() && rule.get.find("{key}", rule.get.find('?')) != std::string::npos)
+        errors.add(node, "{key} in the query requires ask.result, such as /*/id, because an empty list has status 200");
     if (rule.post && rule.post->text().ends_with("/**"))
         errors.add(node, "ask.post must name one operation, such as /orders");
 }

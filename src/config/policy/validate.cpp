@@ -4,13 +4,13 @@
 
 #include <algorithm>
 
+#include "base/text/ascii.hpp"
 #include "config/format.hpp"
 #include "config/policy/layer.hpp"
 #include "config/units.hpp"
 #include "core/credentials/names.hpp"
 #include "core/credentials/selection.hpp"
 #include "core/credentials/supplement.hpp"
-#include "core/record/probe.hpp"
 
 namespace oncegate::config {
 
@@ -140,20 +140,19 @@ void check_ask(const ResolvedPolicy& resolved, Diagnostics& errors) {
     if (!resolved.is_explicit("ask")) return;
     const bool compound = std::ranges::any_of(policy.key.from, [](const auto& parts) { return parts.size() > 1; });
     const auto& node = resolved.node_for("ask");
-    for (const auto name : core::probe_placeholders(policy.ask.get)) {
-        const auto label = std::ranges::find(policy.record.labels, name, &core::LabelRule::name);
-        const bool is_label = label != policy.record.labels.end();
-        const bool is_key_label = is_label && label->source == core::LabelRule::Source::key;
-        if (name != "key") {
-            if (!is_label) errors.add(node, "{{{}}} in ask.get names no label in record.labels", name);
-            if (is_key_label) errors.add(node, "the label '{}' is the idempotency key; use {{key}} in ask.get", name);
-        } else if (is_label && !is_key_label) {
-            errors.add(node, "{key} in ask.get is the idempotency key; rename the label 'key'");
-        } else if (compound) {
-            errors.add(node,
-                       "cannot be used with a compound key (key.from.all) because {key} expands to a single value");
-        }
-    }
+    if (compound && !policy.ask.get.empty())
+        errors.add(node, "cannot be used with a compound key (key.from.all) because {key} expands to a single value");
+    std::string_view rest = policy.ask.get, name = "key";
+    for (base::take_until(rest, '{'); !rest.empty() && name == "key"; base::take_until(rest, '{'))
+        name = base::take_until(rest, '}');
+    if (name == "key") return;
+    const auto label = std::ranges::find(policy.record.labels, name, &core::LabelRule::name);
+    if (label == policy.record.labels.end() || label->source != core::LabelRule::Source::request)
+        return errors.add(node, "the only placeholder in ask.get is {key}, the idempotency key");
+    errors.add(node,
+               "lookups by label were removed, because they could confirm another operation; replace {{{}}} with "
+               "{{key}}, set key: {{ from: {} }}, and set ask.post to the path of the write",
+               name, yaml_text(label->location));
 }
 
 void check_receipts(const ResolvedPolicy& resolved, Diagnostics& errors) {

@@ -155,7 +155,7 @@ Forms setting_forms(const ValueType& type) {
 /// Returns the default in YAML. A list of one item is written as that item if the setting allows it.
 std::string default_text(const Definition& setting) {
     const auto yaml = setting.if_absent.value(setting);
-    const bool is_single = setting.type.shape == Shape::single_or_list && !yaml.contains(',');
+    const bool is_single = setting.type.shape == Shape::single_or_list && !yaml.contains(',') && yaml != "[]";
     return is_single && yaml.starts_with('[') ? yaml.substr(1, yaml.size() - 2) : yaml;
 }
 

@@ -234,13 +234,13 @@ inline constexpr milliseconds held_retry_after{30'000};
 /// Settings for `unknown_outcome: ask`. The proxy sends a GET request, called the outcome probe, to find out whether
 /// the upstream executed an earlier attempt.
 struct AskRule {
-    std::string get;  ///< The path to request; `{key}` is the idempotency key, and any other `{NAME}` is a label.
-    /// The path of the POST requests to which the probe applies. It is always set if `get` has a label.
-    std::optional<http::PathPattern> post;
-    /// A JSON pointer in which the token `*` is the element of a list. If it is not empty, `not_done` is empty.
-    std::string result;
+    std::string get;                        ///< The path to request; `{key}` is the idempotency key.
+    std::optional<http::PathPattern> post;  ///< The path of the POST requests to which the probe applies.
+    std::string result;    ///< A JSON pointer to the key in the response. The token `*` is the element of a list.
+    std::string envelope;  ///< The member that holds the found object in the recorded response.
+    int status = 200;      ///< The status of the recorded response.
     bool release_if_empty = false;  ///< An empty list at `result` means that the request was not executed.
-    StatusSet not_done{404};        ///< Empty by default if `get` has a label.
+    StatusSet not_done;             ///< Empty if `result` is in a list.
     /// How long after the end of an attempt the upstream may still be processing the request.
     milliseconds not_done_after{60'000};
 };

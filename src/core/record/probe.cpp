@@ -36,13 +36,6 @@ bool has_dot_segment(std::string_view target) {
 
 }  // namespace
 
-std::vector<std::string_view> probe_placeholders(std::string_view url) {
-    std::vector<std::string_view> names;
-    for (base::take_until(url, '{'); !url.empty(); base::take_until(url, '{'))
-        names.push_back(base::take_until(url, '}'));
-    return names;
-}
-
 bool probe_applies(const AskRule& rule, std::string_view method, std::string_view target) {
     if (!rule.post) return true;
     auto path = http::normalize_path(http::split_target(target).path);
@@ -50,40 +43,33 @@ bool probe_applies(const AskRule& rule, std::string_view method, std::string_vie
     return method == "POST" && (rule.post->matches(path + '/') || (!path.empty() && rule.post->matches(path)));
 }
 
-ProbePlan plan_probes(const AskRule& rule, std::string_view key, KeySpelling first, KeySpelling retry) {
-    if (!rule.get.contains("{key}")) return {{std::string(key)}};
+ProbePlan plan_probes(std::string_view key, KeySpelling first, KeySpelling retry) {
     const bool is_known = first != KeySpelling::unknown;
     return {stored_forms(key, is_known ? first : retry), is_known};
 }
 
-Result<ProbeRequest, Error> make_probe(const AskRule& rule, std::string_view key, const RequestSummary& original) {
+Result<std::string, Error> make_probe(const AskRule& rule, std::string_view key, const RequestSummary& original) {
     if ((rule.post && may_be_truncated(original.path, max_summary_path_bytes)) ||
         !probe_applies(rule, original.method, original.path))
         return Error{"the request is not a POST to the path in ask.post"};
-    ProbeRequest probe;
     std::string_view rest = rule.get;
-    for (probe.target = base::take_until(rest, '{'); !rest.empty();) {
-        const auto name = base::take_until(rest, '}');
-        const auto value = name == "key" ? key : exact_label(original, name);
-        if (value.empty()) return Error{fmt::format("the label '{}' is missing or may have been altered", name)};
-        const bool is_in_path = !probe.target.contains("?");
-        probe.target.append(boost::urls::encode(value, boost::urls::unreserved_chars));
-        probe.target.append(base::take_until(rest, '{'));
-        if ((is_in_path && !is_safe_in_path(value)) || has_dot_segment(probe.target))
-            return Error{
-                fmt::format("the {} is unsafe in a URL path; move {{{}}} to the query string of the ask.get setting",
-                            name == "key" ? "idempotency key" : "label", name)};
-        probe.identifier = value;
+    std::string target(base::take_until(rest, '{'));
+    while (!rest.empty()) {
+        base::take_until(rest, '}');
+        const bool is_in_path = !target.contains('?');
+        target.append(boost::urls::encode(key, boost::urls::unreserved_chars)).append(base::take_until(rest, '{'));
+        if ((is_in_path && !is_safe_in_path(key)) || has_dot_segment(target))
+            return Error{"the idempotency key is unsafe in a URL path; move {key} to the query string of ask.get"};
     }
-    return probe;
+    return {boost::system::in_place_value, std::move(target)};
 }
 
-bool omits_parameter(const KeyRule& rule, const ProbeRequest& probe, std::string_view target) {
+bool omits_parameter(const KeyRule& rule, std::string_view probe, std::string_view target) {
     const auto query_of = [](std::string_view text) {
         base::take_until(text, '?');
         return text;
     };
-    const auto sent = fmt::format("&{}&", query_of(probe.target));
+    const auto sent = fmt::format("&{}&", query_of(probe));
     for (auto query = query_of(target); !query.empty();) {
         const auto pair = base::take_until(query, '&');
         const bool is_key = is_key_location(rule, KeyLocation::Kind::query, pair.substr(0, pair.find('=')));
@@ -92,39 +78,49 @@ bool omits_parameter(const KeyRule& rule, const ProbeRequest& probe, std::string
     return false;
 }
 
-Result<std::string, Error> select_probe_result(const AskRule& rule, std::string_view identifier,
-                                               const http::Fields& fields, std::string_view body) {
+Result<std::string, Error> select_probe_result(const AskRule& rule, std::string_view key, const http::Fields& fields,
+                                               std::string_view body) {
     std::string decoded;
     const auto content = http::readable_content(fields, body, decoded);
     const auto json = content ? JsonDocument::read(*content) : std::nullopt;
+    if (!json) return Error{"the response is not JSON"};
     auto pointer = rule.result;
-    const auto wildcard = pointer.find("/*/");
-    const auto list = json ? base::json_find(*json, pointer.substr(0, wildcard)) : std::nullopt;
-    if (!list || json->kind(*list) != JsonDocument::Kind::array)
-        return Error{"the response has no JSON array at ask.result"};
-
-    const auto element = *list + 1;
-    if (element == json->end(*list)) {
-        if (rule.release_if_empty) return {};
-        return Error{"the list is empty, and ask.release_if_empty is not set"};
+    auto found = JsonDocument::root;
+    if (const auto wildcard = pointer.find("/*/"); wildcard != std::string::npos) {
+        const auto list = base::json_find(*json, pointer.substr(0, wildcard));
+        if (!list || json->kind(*list) != JsonDocument::Kind::array)
+            return Error{"the response has no JSON array at ask.result"};
+        found = *list + 1;
+        if (found == json->end(*list)) {
+            if (rule.release_if_empty) return {};
+            return Error{"the list is empty, which does not prove that the request had no effect"};
+        }
+        if (json->end(found) != json->end(*list)) return Error{"the response has several results"};
+        pointer.at(wildcard + 1) = '0';
     }
-    if (json->end(element) != json->end(*list)) return Error{"the response has several results"};
-
-    pointer.at(wildcard + 1) = '0';
     const auto member = base::json_find(*json, pointer);
     std::string value(member ? json->text(*member) : "");
     if (member && json->kind(*member) == JsonDocument::Kind::number) value = base::canonical_number(value);
-    if (value != identifier) return Error{"the result does not have the requested value at ask.result"};
-    return {boost::system::in_place_value, base::serialize_json(*json, element)};
+    if (value != key) return Error{"the response does not have the key at ask.result"};
+
+    auto object = base::serialize_json(*json, found);
+    const bool is_wrapped = found == JsonDocument::root && pointer.starts_with('/' + rule.envelope + '/');
+    if (!rule.envelope.empty() && !is_wrapped) object = fmt::format(R"({{"{}":{}}})", rule.envelope, object);
+    return {boost::system::in_place_value, std::move(object)};
 }
 
-void describe_probe_result(http::Fields& fields) {
-    fields.remove_if([](const http::FieldView& field) {
+void describe_probe_result(const AskRule& rule, http::ResponseHead& head, std::string& body) {
+    head.status = rule.status;
+    head.reason = http::reason_phrase(rule.status);
+    const bool has_body = rule.status != 204 && rule.status != 205;
+    if (has_body && rule.result.empty()) return;
+    head.fields.remove_if([](const http::FieldView& field) {
         const auto name = base::to_lower(field.name);
         return name != "date" && name != "cache-control" && name != "vary" && name != "set-cookie" &&
                !name.starts_with("access-control-");
     });
-    fields.add("Content-Type", "application/json");
+    if (!has_body) return body.clear();
+    head.fields.add("Content-Type", "application/json");
 }
 
 }  // namespace oncegate::core

@@ -1,4 +1,4 @@
-// Tests which outcome probes are sent, and which lists in their responses are conclusive.
+// Tests which outcome probes are sent, and which of their responses are conclusive.
 
 #include "core/record/probe.hpp"
 
@@ -13,12 +13,12 @@ namespace {
 
 std::optional<std::string> probe_target(const AskRule& rule, std::string_view key) {
     const auto probe = make_probe(rule, key, {});
-    return probe ? std::optional(probe->target) : std::nullopt;
+    return probe ? std::optional(*probe) : std::nullopt;
 }
 
-AskRule lookup_by_label() {
+AskRule list_lookup() {
     AskRule rule;
-    rule.get = "/orders?id={order}";
+    rule.get = "/orders?id={key}";
     rule.post = http::PathPattern::parse("/orders").value();
     rule.result = "/results/*/id";
     return rule;
@@ -37,6 +37,8 @@ TEST_CASE("the idempotency key is percent-encoded in the outcome probe URL (ask.
     CHECK(probe_target(rule, ".") == std::nullopt);
     rule.get = "/by?key={key}";
     CHECK(probe_target(rule, "..") == "/by?key=..");
+    rule.get = "/by/{key}?key={key}";
+    CHECK(probe_target(rule, "{key}") == "/by/%7Bkey%7D?key=%7Bkey%7D");
 }
 
 TEST_CASE("a key that could allow path traversal is not inserted into an outcome probe path") {
@@ -52,13 +54,8 @@ TEST_CASE("a key that could allow path traversal is not inserted into an outcome
     CHECK(probe_target(rule, "x/..") == "/receipts?full=1&key=x%2F..");
 }
 
-TEST_CASE("the placeholders of ask.get are listed in order") {
-    CHECK(probe_placeholders("/shops/{shop}/orders?key={key}") == std::vector<std::string_view>{"shop", "key"});
-    CHECK(probe_placeholders("/orders").empty());
-}
-
 TEST_CASE("ask.post limits the probe to POST requests for its path") {
-    const auto rule = lookup_by_label();
+    const auto rule = list_lookup();
     for (const auto* target : {"/orders", "/orders/", "/orders?a=1", "/%6Frders"}) {
         CAPTURE(target);
         CHECK(probe_applies(rule, "POST", target));
@@ -74,43 +71,34 @@ TEST_CASE("ask.post limits the probe to POST requests for its path") {
 TEST_CASE("probes for a key prove its absence only if the spelling of the first attempt is known") {
     using enum KeySpelling;
     struct Row {
-        const char* get;
         KeySpelling first;
         KeySpelling retry;
         std::vector<std::string> keys;
         bool proves_absence;
     };
     const Row rows[] = {
-        {"/{key}", plain, quoted, {"k"}, true},
-        {"/{key}", quoted, plain, {"k", "\"k\""}, true},
-        {"/{key}", upper_case, unknown, {"k", "K"}, true},
-        {"/{key}", unknown, quoted, {"k", "\"k\""}, false},
-        {"/{key}", unknown, unknown, {"k"}, false},
-        {"/{order}", unknown, quoted, {"k"}, true},
+        {plain, quoted, {"k"}, true},
+        {quoted, plain, {"k", "\"k\""}, true},
+        {upper_case, unknown, {"k", "K"}, true},
+        {unknown, quoted, {"k", "\"k\""}, false},
+        {unknown, unknown, {"k"}, false},
     };
     for (const auto& row : rows) {
-        CAPTURE(row.get, row.first, row.retry);
-        AskRule rule;
-        rule.get = row.get;
-        const auto plan = plan_probes(rule, "k", row.first, row.retry);
+        CAPTURE(row.first, row.retry);
+        const auto plan = plan_probes("k", row.first, row.retry);
         CHECK(plan.keys == row.keys);
         CHECK(plan.proves_absence == row.proves_absence);
     }
 }
 
-TEST_CASE("a lookup by label needs the exact label and path of the original request") {
-    auto rule = lookup_by_label();
+TEST_CASE("a probe with ask.post needs the exact path of the original request") {
+    auto rule = list_lookup();
     RequestSummary original;
     original.method = "POST";
     original.path = "/orders";
-    original.labels = {{"order", "a/b&c"}};
-    const auto probe = make_probe(rule, "k", original).value();
-    CHECK(probe.target == "/orders?id=a%2Fb%26c");
-    CHECK(probe.identifier == "a/b&c");
+    CHECK(make_probe(rule, "a/b&c", original).value() == "/orders?id=a%2Fb%26c");
 
     SECTION("the request is a refund") { original.path = "/orders/7/refunds"; }
-    SECTION("the label is missing") { original.labels.clear(); }
-    SECTION("the label would add a path segment") { rule.get = "/orders/{order}"; }
     SECTION("the stored path may be truncated") {
         rule.post = http::PathPattern::parse("/{shop}").value();
         original.path.resize(max_summary_path_bytes, 's');
@@ -121,7 +109,7 @@ TEST_CASE("a lookup by label needs the exact label and path of the original requ
 TEST_CASE("a probe must repeat each query parameter of the request except the key") {
     KeyRule rule;
     rule.from[0][0] = {KeyLocation::Kind::query, "token"};
-    const ProbeRequest probe{"/orders?shop=12&id=7", "7"};
+    const std::string probe = "/orders?shop=12&id=7";
     for (const std::string query : {"", "?", "?shop=12", "?id=7&shop=12", "?token=k&shop=12"}) {
         CAPTURE(query);
         CHECK_FALSE(omits_parameter(rule, probe, "/orders" + query));
@@ -135,19 +123,19 @@ TEST_CASE("a probe must repeat each query parameter of the request except the ke
 TEST_CASE("the only element of a list is the result of a probe, with its numbers unchanged") {
     for (const std::string element : {R"({"id":"7"})", R"({"id":7,"total":1.10})", R"({"lines":[1,2],"id":7.0})"}) {
         const auto body = R"({"results":[)" + element + R"(],"count":1})";
-        CHECK(select_probe_result(lookup_by_label(), "7", {}, body).value() == element);
+        CHECK(select_probe_result(list_lookup(), "7", {}, body).value() == element);
     }
 }
 
 TEST_CASE("an empty list shows that a request was not executed only with ask.release_if_empty") {
-    auto rule = lookup_by_label();
+    auto rule = list_lookup();
     CHECK(select_probe_result(rule, "7", {}, R"({"results":[]})").has_error());
     rule.release_if_empty = true;
     CHECK(select_probe_result(rule, "7", {}, R"({"results":[]})").value().empty());
 }
 
 TEST_CASE("any other response to a list probe leaves the outcome unknown") {
-    auto rule = lookup_by_label();
+    auto rule = list_lookup();
     rule.release_if_empty = GENERATE(false, true);
     for (const auto* body :
          {"", "<html>", "[]", "{}", R"({"results":null})", R"({"results":{}})", R"({"results":[])",
@@ -161,10 +149,12 @@ TEST_CASE("any other response to a list probe leaves the outcome unknown") {
 
 TEST_CASE("the result of a probe has none of the headers that describe the list") {
     const auto keeps = [](std::string_view name) {
-        http::Fields fields{{name, "a"}, {"Content-Type", "application/hal+json"}};
-        describe_probe_result(fields);
-        CHECK(fields.combined("Content-Type") == "application/json");
-        return fields.contains(name);
+        http::ResponseHead head;
+        head.fields = {{name, "a"}, {"Content-Type", "application/hal+json"}};
+        std::string body = "{}";
+        describe_probe_result(list_lookup(), head, body);
+        CHECK(head.fields.combined("Content-Type") == "application/json");
+        return head.fields.contains(name);
     };
     for (const auto* name : {"ETag", "Last-Modified", "Content-Digest", "Content-Encoding", "Content-Length", "Link"}) {
         CAPTURE(name);
@@ -172,6 +162,44 @@ TEST_CASE("the result of a probe has none of the headers that describe the list"
     }
     CHECK(keeps("Cache-Control"));
     CHECK(keeps("Access-Control-Allow-Origin"));
+}
+
+TEST_CASE("a response that is no list is the result of a probe only if it has the key") {
+    AskRule rule;
+    rule.result = "/meta/id";
+    CHECK(select_probe_result(rule, "7", {}, R"({"total":1.10,"meta":{"id":7}})").value() ==
+          R"({"total":1.10,"meta":{"id":7}})");
+    for (const auto* body : {"", "<html>", "null", "[]", "{}", R"({"meta":null})", R"({"meta":{"id":8}})",
+                             R"([{"meta":{"id":7}}])", R"({"meta":{"id":[7]}})"}) {
+        CAPTURE(body);
+        CHECK(select_probe_result(rule, "7", {}, body).has_error());
+    }
+}
+
+TEST_CASE("ask.envelope holds the found object exactly once") {
+    AskRule rule;
+    rule.envelope = "data";
+    for (const auto& [pointer, body] : {std::pair{"/id", R"({"id":7})"},
+                                        {"/data/id", R"({"data":{"id":7}})"},
+                                        {"/*/id", R"([{"id":7}])"},
+                                        {"/data/*/id", R"({"data":[{"id":7}]})"}}) {
+        rule.result = pointer;
+        CHECK(select_probe_result(rule, "7", {}, body).value() == R"({"data":{"id":7}})");
+    }
+    rule.release_if_empty = true;
+    CHECK(select_probe_result(rule, "7", {}, R"({"data":[]})").value().empty());
+}
+
+TEST_CASE("the result of a probe has ask.status, and no body if that status forbids one") {
+    AskRule rule;
+    rule.status = GENERATE(200, 201, 204, 205);
+    http::ResponseHead head;
+    head.fields = {{"Content-Type", "text/plain"}};
+    std::string body = "paid";
+    describe_probe_result(rule, head, body);
+    CHECK(head.status == rule.status);
+    CHECK(body == (rule.status < 204 ? "paid" : ""));
+    CHECK(head.fields.find("Content-Type").value_or("") == (rule.status < 204 ? "text/plain" : ""));
 }
 
 }  // namespace record_probe_test

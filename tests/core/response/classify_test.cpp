@@ -134,6 +134,7 @@ TEST_CASE("a response that cannot be stored completes the record as not replayab
 
 TEST_CASE("an outcome probe response is classified by its status and the age of the record") {
     AskRule rule;
+    CHECK(classify_probe(rule, 404, 2h) == ProbeResult::inconclusive);
     rule.not_done = {404};
     CHECK(classify_probe(rule, 200, 0ms) == ProbeResult::done);
     CHECK(classify_probe(rule, 204, 2h) == ProbeResult::inconclusive);

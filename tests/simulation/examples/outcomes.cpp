@@ -96,32 +96,41 @@ void probes() {
         return response;
     };
     const auto order = [](std::string_view value) { return fmt::format(R"({{"order":{}}})", value); };
-    const std::string ask = "record: { labels: { order: 'json:/order' } }\nunknown_outcome: ask\nask: ";
-    begin(
-        {.policy = ask + "{ get: '/pay?order={order}', result: /*/order, release_if_empty: true, not_done_after: 0s }",
-         .get_route = "headers: { response: { set: { X-Lookup: used } } }"});
-    const Request seven{.body = order("7")};
-    const Answer found{200, "ETag: x", R"([{"order":7.0}])"};
-    const auto response = probe(seven, found, "200", 2);
+    auto next_order = [&order, number = 100]() mutable { return Request{.body = order(std::to_string(++number))}; };
+    const std::string ask = "unknown_outcome: ask\nask: ", from_body = "\nkey: { from: 'json:/order' }";
+    begin({.policy = ask +
+                     "{ get: '/pay?order={key}', post: /pay, result: /*/order, release_if_empty: true, "
+                     "not_done_after: 0s }" +
+                     from_body,
+           .get_route = "headers: { response: { set: { X-Lookup: used } } }"});
+    const auto response = probe({.body = order("7")}, {200, "ETag: x", R"([{"order":7.0}])"}, "200", 2);
     check(response.field("x-lookup") == "used" && response.field("etag").empty());
     check(state().received.back().field("accept") == "application/json");
-    probe({"POST /pay/?order=7", "", seven.body}, found, "200", 2);
-    probe(seven, {200, "", "[]"}, "201", 3);
-    for (const auto* list : {"{}", R"([{"order":8}])", R"([{"order":7},{"order":7}])"})
-        probe(seven, {200, "", list}, "outcome-unknown", 2);
-    probe(seven, {500}, "outcome-unknown", 2);
+    probe({"POST /pay/?order=8", "", order("8")}, {200, "", R"([{"order":8}])"}, "200", 2);
+    const Answer empty{200, "", "[]"};
+    probe(next_order(), empty, "201", 3);
+    for (const auto* list : {"<html>", "{}", R"([{"order":8}])", R"([{"order":7},{"order":7}])"})
+        probe(next_order(), {200, "", list}, "outcome-unknown", 2);
+    probe(next_order(), {500}, "outcome-unknown", 2);
     check(has_logged("outcome is still unknown") && lists("status 500"));
-    for (const auto* value : {"7.0", R"("%41")", "null"}) probe({.body = order(value)}, found, "outcome-unknown", 1);
+    probe({.body = order("9.0")}, empty, "outcome-unknown", 2);
     for (const auto* line : {"POST /refund", "PUT /pay", "POST /pay?shop=a"})
-        probe({line, "", seven.body}, found, "outcome-unknown", 1);
-    probe({.fields = "Content-Profile: a", .body = seven.body}, found, "outcome-unknown", 1);
+        probe({line, "", next_order().body}, empty, "outcome-unknown", 1);
+    probe({.fields = "Content-Profile: a", .body = next_order().body}, empty, "outcome-unknown", 1);
 
-    begin(
-        {.policy = ask + "{ get: '/pay/{order}' }", .get_route = "authorize: { url: 'http://127.0.0.1:3000/check' }"});
+    begin({ask + "{ get: '/pay?order={key}', result: /order, status: 201, envelope: data }" + from_body});
+    check(probe({.body = order("7")}, {200, "", order("7")}, "201", 2).body == R"({"data":{"order":7}})");
+    probe(next_order(), {200, "", "{}"}, "outcome-unknown", 2);
+    begin({ask + "{ get: '/pay/{key}', status: 204, not_done_after: 0s }" + from_body});
+    check(probe(next_order(), {200, "", "paid"}, "204", 2).body.empty());
+    probe(next_order(), {404}, "outcome-unknown", 2);
+
+    begin({.policy = ask + "{ get: '/pay/{key}' }" + from_body,
+           .get_route = "authorize: { url: 'http://127.0.0.1:3000/check' }"});
     probe({.body = order(R"("..")")}, {200}, "outcome-unknown", 1);
-    probe(seven, {403}, "outcome-unknown", 2);
+    probe(next_order(), {403}, "outcome-unknown", 2);
 
-    begin({ask + "{ get: '/pay/{key}', not_done_after: 2s }\nkey: { syntax: any }"});
+    begin({ask + "{ get: '/pay/{key}', not_done: 404, not_done_after: 2s }\nkey: { syntax: any }"});
     const Request bare{.fields = "Idempotency-Key: a", .has_key = false};
     probe(bare, {404}, "outcome-unknown", 2);
     check(lists("may still be processing"));
@@ -138,8 +147,8 @@ void probes() {
 /// upstream may still be processing the recent attempt, so an empty list must not release the key.
 void outdated_takeover() {
     begin(
-        {"record: { labels: { order: 'json:/order' } }\nunknown_outcome: ask\n"
-         "ask: { get: '/pay?order={order}', result: /*/order, release_if_empty: true, not_done_after: 5s }"});
+        {"key: { from: 'json:/order' }\nunknown_outcome: ask\n"
+         "ask: { get: '/pay?order={key}', result: /*/order, release_if_empty: true, not_done_after: 5s }"});
     const Request request{.body = R"({"order":7})"};
     const Answer empty{200, "", "[]"};
     new_key({{0}, empty, {0}});

@@ -22,19 +22,17 @@ from tests.harness.waiting import wait_until
 CLIENTS = 8
 CALLER = [("Authorization", "Bearer alice")]
 POLICY = "routes[0].idempotency"
-RECOVER = ("--set", POLICY + '.key.from={any: ["header:Idempotency-Key", "json:/order_id"]}',
-           "--label", "order=json:/order_id", "--set", f"{POLICY}.unknown_outcome=ask",
-           "--set", POLICY + '.ask={get: "/orders?order_id={order}", result: /*/order_id, release_if_empty: true}')
+RECOVER = ("--set", f"{POLICY}.key.from=json:/order_id", "--set", f"{POLICY}.unknown_outcome=ask", "--set",
+           POLICY + '.ask={get: "/orders?order_id={key}", post: /orders, result: /*/order_id, release_if_empty: true}')
 
 
 @on_both_stores
 @pytest.mark.ci
 class DjangoOrders(ProxyCommandCase):
     def send(self, order):
-        """Sends an order, with a key header if its client has an even number. Returns whether it was confirmed."""
-        fields = CALLER if int(order[0]) % 2 else keyed(f"key-{order}", CALLER)
+        """Sends an order, and returns whether it was confirmed."""
         with contextlib.suppress(OSError, ProtocolError):
-            response = self.instance.request("POST", "/orders", fields, json.dumps({"order_id": order}).encode())
+            response = self.instance.request("POST", "/orders", CALLER, json.dumps({"order_id": order}).encode())
             if response and response.status < 300:
                 self.confirmed[order] = response
         return order in self.confirmed

@@ -109,7 +109,7 @@ class Application(EvidenceCase):
     def test_a_restarting_upstream_does_not_shorten_not_done_after(self):
         """The request waits longer than `not_done_after` for the upstream, and is then interrupted."""
         port = free_port()
-        policy = {"unknown_outcome": "ask", "ask": {"get": "/status/{key}", "not_done_after": "2s"}}
+        policy = {"unknown_outcome": "ask", "ask": {"get": "/status/{key}", "not_done": 404, "not_done_after": "2s"}}
         proxy = self.proxy(self.config(types.SimpleNamespace(port=port), policy,
                                        upstreams={"app": {"timeouts": {"connect": "30s"}}}))
         with proxy.connect() as connection:

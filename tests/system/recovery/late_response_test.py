@@ -113,7 +113,7 @@ class LateOutcomes(TimeoutCase):
         self.assertEqual((replay.status, replay.replayed), (504, True))
 
     def test_late_response_is_recorded_after_inconclusive_probe(self):
-        ask = {"get": "/by-key/{key}", "not_done_after": "0s"}
+        ask = {"get": "/by-key/{key}", "not_done": 404, "not_done_after": "0s"}
         upstream, proxy, gate = self.time_out(LATE, policy={"unknown_outcome": "ask", "ask": ask})
         upstream.respond_with(response_bytes(500))
         self.assert_problem(proxy.post('"k"'), "outcome-unknown")

@@ -170,6 +170,24 @@ class KeySpellings(ProbeCase):
                 self.stored.add(stored.format(**forms))
                 self.assertEqual(self.gate.post(key).status, status)
 
+    def test_probe_that_only_confirms_tries_every_spelling(self):
+        self.use_new_store()
+        self.app, self.gate = self.setup_pair(self.respond, policy={**POLICY, "ask": {"get": PREFIX + "{key}"}})
+        self.lose_response('"k"')
+        self.assert_problem(self.gate.post("k"), "outcome-unknown")
+        self.stored.add('"k"')
+        self.assertEqual(self.gate.post("k").status, 200)
+
+    def test_key_is_released_only_if_every_spelling_is_absent(self):
+        self.lose_response('"k"')
+        for statuses in (403, 404), (404, 403), (500,):
+            with self.subTest(statuses):
+                before = self.app.hits()
+                for status in statuses:
+                    self.app.respond_once(response_bytes(status))
+                self.assert_problem(self.gate.post("k"), "outcome-unknown")
+                self.assertEqual(self.app.hits() - before, len(statuses))
+
     def test_json_number_is_released_only_in_its_plain_form(self):
         self.use_new_store()
         upstream, proxy = self.setup_pair(self.respond, policy={**POLICY, "key": {"from": "json:/id"}})
@@ -221,8 +239,8 @@ class ProbeRequests(ProbeCase):
                 self.assertEqual(len(self.probes(upstream)), 0)
                 proxy.assert_logged("the idempotency key is unsafe in a URL path")
         upstream, proxy = self.setup_unknown_outcome('"x/../y"',
-                                                     policy={"ask": {**POLICY["ask"], "get": "/status?of={key}"}})
-        upstream.respond_with(FOUND)
+                                                     policy={"ask": {"get": "/status?of={key}", "result": "/key"}})
+        upstream.respond_with(response_bytes(200, b'{"key":"x/../y"}'))
         self.assertEqual(proxy.post('"x/../y"', BODY).status, 200)
         self.assertEqual(self.probes(upstream)[0].target, "/status?of=x%2F..%2Fy")
 
@@ -238,11 +256,11 @@ class ProbeRequests(ProbeCase):
 
     def test_only_200_means_done_and_not_done_accepts_a_class(self):
         """The test also covers an `ask.get` URL with {key} in the query string."""
-        policy = {"ask": {"get": "/status?of={key}", "not_done": "4xx", "not_done_after": "0s"}}
+        policy = {"ask": {"get": "/status?of={key}", "result": "/key", "not_done": "4xx", "not_done_after": "0s"}}
         for status, expected in ((200, (200, None)), (410, (201, None)), (204, (409, "outcome-unknown"))):
             with self.subTest(status):
                 upstream, proxy = self.setup_unknown_outcome("k", policy)
-                upstream.respond_once(response_bytes(status, b"" if status == 204 else b"x"))
+                upstream.respond_once(response_bytes(status, b"" if status == 204 else b'{"key":"k"}'))
                 self.assertEqual(proxy.post('"k"', BODY).summary(), expected)
                 self.assertEqual(self.probes(upstream)[0].target, "/status?of=k")
 

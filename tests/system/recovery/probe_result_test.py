@@ -1,4 +1,4 @@
-"""Tests outcome probes that look up a label in an API that does not know idempotency keys."""
+"""Tests outcome probes that look up a value from the body, and the responses that are built from their results."""
 
 import base64
 import gzip
@@ -8,32 +8,33 @@ import pathlib
 import pytest
 
 from tests.harness.cases import SystemCase, on_both_stores
-from tests.harness.client import keyed
 from tests.harness.http import response_bytes
 from tests.harness.programs import NodeServer
 from tests.harness.proxy import run_command
 from tests.harness.upstream import CLOSE
 from tests.harness.waiting import wait_until
 
-ASK = {"get": "/pay?order_id={order}", "result": "/results/*/order_id", "not_done_after": "0s"}
+ASK = {"get": "/pay?order_id={key}", "post": "/pay", "result": "/results/*/order_id", "not_done_after": "0s"}
+SINGLE = {**ASK, "result": "/order_id"}
+IN_PATH = {"get": "/pay/{key}", "not_done_after": "0s"}
 RELEASING = {**ASK, "release_if_empty": True}
 ORDER = {"id": 1, "order_id": "7"}
 
 
 def policy(ask=ASK, **settings):
-    return {"unknown_outcome": "ask", "ask": ask, "record": {"labels": {"order": "json:/order_id"}}, **settings}
+    return {"key": {"from": "json:/order_id"}, "unknown_outcome": "ask", "ask": ask, **settings}
 
 
 def listing(*results, fields=(), status=200, **members):
     return response_bytes(status, json.dumps({"results": results, **members}).encode(), fields)
 
 
-class LabelCase(SystemCase):
+class OrderCase(SystemCase):
     def start(self, settings, **sections):
         self.app, self.instance = self.setup_pair(policy=settings, **sections)
 
-    def order(self, key="k", value="7", target="/pay", method="POST", fields=()):
-        return self.instance.request(method, target, keyed(key, fields), json.dumps({"order_id": value}).encode())
+    def order(self, value="7", target="/pay", method="POST", fields=()):
+        return self.instance.request(method, target, list(fields), json.dumps({"order_id": value}).encode())
 
     def lose_response(self, *order):
         self.app.respond_once(b"HTTP/1.1 201 Cre", CLOSE)
@@ -45,10 +46,10 @@ class LabelCase(SystemCase):
         self.assertEqual(self.app.hits(), before, order)
 
 
-class Results(LabelCase):
+class Results(OrderCase):
     def test_element_is_replayed_without_the_headers_of_the_list(self):
         self.start(policy())
-        order = ("k", 9007199254740993)
+        order = (9007199254740993,)
         self.lose_response(*order)
         self.app.respond_once(listing({"order_id": 9007199254740992}))
         self.assert_problem(self.order(*order), "outcome-unknown")
@@ -79,8 +80,47 @@ class Results(LabelCase):
         self.app.respond_once(listing())
         self.assertEqual(self.order().status, 201)
 
-    def test_lookup_by_label_only_confirms_by_default(self):
-        for ask, response in (ASK, listing()), ({"get": "/pay/{order}", "not_done_after": "0s"}, response_bytes(404)):
+    def test_response_has_the_declared_status_and_envelope(self):
+        bare, wrapped = json.dumps(ORDER).encode(), json.dumps({"data": ORDER}).encode()
+        for ask, response, expected in (
+            (ASK, listing(ORDER), {"data": ORDER}),
+            ({**ASK, "result": "/data/*/order_id"}, response_bytes(200, b'{"data":[%s]}' % bare), {"data": ORDER}),
+            (SINGLE, response_bytes(200, bare), {"data": ORDER}),
+            ({**SINGLE, "result": "/data/order_id"}, response_bytes(200, wrapped), {"data": ORDER}),
+        ):
+            with self.subTest(ask["result"]):
+                self.start(policy({**ask, "status": 201, "envelope": "data"}))
+                self.lose_response()
+                self.app.respond_once(response)
+                first = self.order()
+                self.assertEqual((first.status, first.json()), (201, expected))
+                self.assertIn(b"201 Created", first.start_line)
+                self.assert_replay_of(first, self.order())
+
+    def test_status_without_a_body_omits_the_result(self):
+        for ask, status in (IN_PATH, 204), (SINGLE, 205):
+            with self.subTest(status):
+                self.start(policy({**ask, "status": status}))
+                self.lose_response()
+                self.app.respond_once(response_bytes(200, b'{"order_id":7}', [("Content-Type", "application/json")]))
+                first = self.order()
+                self.assertEqual((first.status, first.body, first.get("Content-Type")), (status, b"", None))
+                self.assert_replay_of(first, self.order())
+
+    def test_single_object_must_have_the_key(self):
+        self.start(policy({**SINGLE, "result": "/metadata/order_id"}))
+        self.lose_response()
+        for body in b"<html>", b"null", b"[]", b"{}", b'{"metadata":null}', b'{"metadata":{"order_id":"8"}}':
+            with self.subTest(body):
+                self.app.respond_once(response_bytes(200, body))
+                self.assert_problem(self.order(), "outcome-unknown")
+        self.app.respond_once(response_bytes(200, b'{"id":1,"metadata":{"order_id":7}}'))
+        self.assertEqual(self.order().json(), {"id": 1, "metadata": {"order_id": 7}})
+
+    def test_probe_only_confirms_by_default(self):
+        missing = response_bytes(404)
+        for ask, response in ((ASK, listing()), (SINGLE, missing), (IN_PATH, missing),
+                              ({**ASK, "not_done": []}, missing), ({**IN_PATH, "not_done": []}, missing)):
             with self.subTest(ask["get"]):
                 self.start(policy(ask))
                 self.lose_response()
@@ -98,7 +138,7 @@ class Results(LabelCase):
                   "totalElements": 0, "last": True, "size": 20, "sort": order, "empty": True}
         for ask, status, page in (({**RELEASING, "result": "/data/*/order_id"}, 200, laravel),
                                   ({**RELEASING, "result": "/content/*/order_id"}, 200, spring),
-                                  ({"get": "/pay/{order}", "not_done": 404, "not_done_after": "0s"}, 404, {})):
+                                  ({**IN_PATH, "not_done": 404}, 404, {}), ({**SINGLE, "not_done": 404}, 404, {})):
             with self.subTest(ask):
                 self.start(policy(ask))
                 self.lose_response()
@@ -126,50 +166,49 @@ class Results(LabelCase):
 
     def test_empty_list_does_not_count_before_not_done_after(self):
         self.start(policy({**RELEASING, "not_done_after": "1h", "post": "/pay/checkout"}))
-        order = ("k", "a&b=/+# é{key}", "/pay/checkout")
+        order = ("a&b=/+#{key}", "/pay/checkout")
         self.lose_response(*order)
         self.app.respond_once(listing())
         self.assert_problem(self.order(*order), "outcome-unknown")
-        self.assertEqual(self.app.requests[-1].target, "/pay?order_id=a%26b%3D%2F%2B%23%20%C3%A9%7Bkey%7D")
+        self.assertEqual(self.app.requests[-1].target, "/pay?order_id=a%26b%3D%2F%2B%23%7Bkey%7D")
 
-    def test_altered_label_or_other_operation_is_not_probed(self):
+    def test_other_operation_is_not_probed(self):
         self.start(policy())
-        values = (None, "", "x" * 129, "x" * 125 + "\U0001F600", "a\nb", "7 ", 7.0, 1e22)
-        others = ("7", "/pay/refunds"), ("7", "/pay", "PATCH"), ("7", "/pay?tenant=7")
+        others = ("/pay/refunds",), ("/pay", "PATCH"), ("/pay?tenant=7",)
         for field in ("Content-Profile", "shop"), ("X-HTTP-Method-Override", "PATCH"):
-            others += (("7", "/pay", "POST", [field]),)
-        for key, order in enumerate([*zip(values), *others]):
-            self.lose_response(f"k{key}", *order)
-            self.assert_not_probed(f"k{key}", *order)
+            others += (("/pay", "POST", [field]),)
+        for value, order in enumerate(others):
+            self.lose_response(value, *order)
+            self.assert_not_probed(value, *order)
 
-    def test_label_in_the_path_is_one_segment(self):
-        self.start(policy({"get": "/pay/{order}"}))
-        for key, value in enumerate(("..", "../admin", "a\\b")):
-            self.lose_response(f"k{key}", value)
-            self.assert_not_probed(f"k{key}", value)
-        self.lose_response("k", "a?b")
+    def test_key_in_the_path_is_one_segment(self):
+        self.start(policy(IN_PATH))
+        for value in "..", "../admin", "a\\b":
+            self.lose_response(value)
+            self.assert_not_probed(value)
+        self.lose_response("a?b")
         self.app.respond_once(response_bytes(200, b"found"))
-        self.assertEqual((self.order("k", "a?b").body, self.app.requests[-1].target), (b"found", "/pay/a%3Fb"))
-
-    def test_lookup_of_a_refund_does_not_apply_to_its_order(self):
-        self.start(policy({"get": "/pay/{order}/refund"}))
-        self.lose_response()
-        self.assert_not_probed()
+        self.assertEqual((self.order("a?b").body, self.app.requests[-1].target), (b"found", "/pay/a%3Fb"))
 
     def test_check_reports_unsafe_settings(self):
         path = pathlib.Path(self.directory, "check.yaml")
         for settings, code, message in (
-            (policy({**ASK, "get": "/pay?id={ordre}"}), 1, "{ordre} in ask.get names no label"),
-            (policy({**ASK, "get": "/pay?id={order"}), 1, "must be a path that contains"),
-            (policy({**ASK, "get": "/pay?id={order}&k={key}"}), 1, "only one placeholder"),
-            (policy({"get": ASK["get"]}), 1, "requires ask.result"),
-            (policy({**ASK, "result": "/results"}), 1, "must have one *"),
-            (policy({**ASK, "not_done": 404}), 1, "cannot be combined with ask.result"),
-            (policy({"get": "/pay/{order}", "release_if_empty": True}), 1, "release_if_empty requires ask.result"),
+            (policy({**ASK, "get": "/pay?id={order}"}, record={"labels": {"order": "json:/order_id"}}), 1,
+             "replace {order} with {key}, set key: { from: json:/order_id }"),
+            (policy({**ASK, "get": "/pay/{key}/{shop}"}), 1, "the only placeholder in ask.get is {key}"),
+            (policy({**ASK, "get": "/pay?id={key"}), 1, "must be a path that contains"),
+            (policy({**ASK, "get": "/pay}?id={key"}), 1, "must be a path that contains"),
+            (policy({"get": ASK["get"]}), 1, "{key} in the query requires ask.result"),
+            (policy({**ASK, "result": "/results/*"}), 1, "/results/*/order_id for a list"),
+            (policy({**ASK, "result": "/results/0/order_id"}), 1, "/results/*/order_id for a list"),
+            (policy({**ASK, "not_done": 404}), 1, "cannot be used with a list"),
+            (policy({**SINGLE, "release_if_empty": True}), 1, "release_if_empty requires ask.result with a *"),
+            (policy({**IN_PATH, "envelope": "data"}), 1, "envelope requires ask.result"),
+            (policy({**ASK, "envelope": "/data"}), 1, "must be one name"),
+            (policy({**ASK, "status": 302}), 1, "between 200 and 299"),
             (policy({**ASK, "post": "/**"}), 1, "must name one operation"),
-            (policy(record={"labels": {"order": "key"}}), 1, "use {key}"),
             (policy(store_down="pass"), 0, "store_down: pass forwards"),
-            (policy({**ASK, "get": "/orders?id={order}"}), 0, "ask.post (/orders) is outside the route"),
+            (policy({**ASK, "post": "/orders"}), 0, "ask.post (/orders) is outside the route"),
         ):
             server = {"listeners": [{"bind": "127.0.0.1:1"}]}
             path.write_text(json.dumps(self.config(self.upstream(), settings, server=server)))
@@ -185,7 +224,7 @@ class Express(SystemCase):
     def start(self, **sections):
         app, auth = NodeServer("express_tracker.mjs"), self.upstream(response_bytes(403))
         self.addCleanup(app.stop)
-        config = self.config(app, policy({"get": "/orders/{order}"}), **sections)
+        config = self.config(app, policy({"get": "/orders/{key}"}), **sections)
         config["routes"][0]["match"]["path"] = "/orders"
         config["routes"].insert(1, {"name": "export", "match": {"methods": ["GET"], "path": "/orders/export"},
                                     "upstream": "app", "authorize": {"url": f"http://127.0.0.1:{auth.port}"}})
@@ -194,12 +233,12 @@ class Express(SystemCase):
     def order(self, order_id, **members):
         return self.instance.post(order_id, json.dumps({"order_id": order_id, **members}).encode(), "/orders")
 
-    def test_label_cannot_select_a_protected_url(self):
+    def test_key_cannot_select_a_protected_url(self):
         """Express ignores the case of a path. The note makes the response head too large for the proxy."""
         self.start()
-        for label, status in ("7", 200), ("export", 409), ("EXPORT", 409):
-            with self.subTest(label):
-                self.assertEqual([self.order(label, note="a" * 300_000).status for _ in range(2)], [502, status])
+        for key, status in ("7", 200), ("export", 409), ("EXPORT", 409):
+            with self.subTest(key):
+                self.assertEqual([self.order(key, note="a" * 300_000).status for _ in range(2)], [502, status])
 
     def test_pending_order_does_not_replace_the_late_response(self):
         self.start(upstreams={"app": {"timeouts": {"response": "500ms"}}})
@@ -212,19 +251,18 @@ class Express(SystemCase):
 
 
 @on_both_stores
-class StoredLabels(LabelCase):
+class StoredPaths(OrderCase):
     def encrypt_with(self, name):
         path = pathlib.Path(self.directory, "keys")
         path.write_bytes(name + b":" + base64.b64encode(name * 32))
         return {"encryption_key_file": str(path)}
 
-    def test_probe_needs_the_label_of_the_first_attempt(self):
-        self.start(policy(fingerprint={"body": "json", "ignore": ["/order_id"]}), store=self.encrypt_with(b"a"))
-        self.lose_response("readable")
-        self.lose_response("unreadable")
+    def test_probe_needs_the_path_of_the_first_attempt(self):
+        self.start(policy(), store=self.encrypt_with(b"a"))
+        self.lose_response("7")
+        self.lose_response("8")
         self.app.respond_with(listing(ORDER))
-        self.assertEqual(self.order("readable", "8").json(), ORDER)
-        self.assertEqual(self.app.requests[-1].target, "/pay?order_id=7")
+        self.assertEqual(self.order("7").json(), ORDER)
         self.encrypt_with(b"b")
         self.instance.reload()
-        self.assert_not_probed("unreadable")
+        self.assert_not_probed("8")
