@@ -173,10 +173,12 @@ routes:                                        # required; the first matching ro
       # 409, `ask` queries the upstream, `retry` forwards it again, and `fail` replays an error.
       unknown_outcome: hold
       # With `unknown_outcome: ask`, Oncegate requests the `get` URL to find out whether the request was executed.
-      # A route must accept that GET, as `everything-else` does, and the lookup must check who asks.
-      # ask: { get: "/payments/by-key/{key}", post: /v1/payments, not_done: 404, not_done_after: 60s }
-      # A lookup by label is { get: "/orders?order_id={order}", result: /results/*/order_id, post: /checkout }.
-      # It never releases a key, unless you add release_if_empty: true, so that an empty list means "not executed".
+      # A route must accept that GET, as `everything-else` does. The lookup must check who asks, and return only a
+      # final result, which is recorded with `status`. If it finds none, the key stays blocked.
+      # ask: { get: "/v1/payments/by-key/{key}", post: /v1/payments, result: /idempotency_key, status: 201 }
+      # Add envelope: data if clients expect {"data": {...}}. The defaults not_done: [] and release_if_empty: false
+      # never release a key, because "not found" does not mean "not executed". After a timeout, not_done_after: 60s
+      # delays the lookup.
       record:
         # A list such as [add 402, remove 409] changes the inherited list instead of replacing it.
         # A status with ? releases the key only with evidence. A status that you list here also releases the key after
