@@ -58,6 +58,8 @@ class RunnableCommands(OnPostgres, SystemCase):
                 continue  # The proxy is already running.
             if command.startswith("curl") and path == "README.md":
                 continue  # pages_test.py runs this command against the demo API.
+            if command.startswith("curl") and "/items/payments" in command:
+                continue  # recovery_recipes_test.py runs this command against a service with a unique index.
             if command.startswith("oncegate migrate") and "--from" in command:
                 continue  # pages_test.py runs this command in the tutorial, which has a source.
             if command.startswith("oncegate verify") and path.endswith(("/verify.md", "/production.md")):
