@@ -34,7 +34,6 @@ class SharedSemaphore::Ticket {
 
     OneShot<bool>& signal() { return *signal_; }
 
- private:
     /// The caller must hold the mutex, which keeps the waiting tickets and therefore their event loops alive.
     static void grant(Queue& queue) {
         for (; queue.in_use < queue.capacity && !queue.waiting.empty(); queue.waiting.pop_front()) {
@@ -45,6 +44,7 @@ class SharedSemaphore::Ticket {
         }
     }
 
+ private:
     SharedSemaphore& owner_;
     Executor executor_;
     std::shared_ptr<OneShot<bool>> signal_;
@@ -61,6 +61,21 @@ Task<SharedSemaphore::Permit> SharedSemaphore::acquire(std::string key, std::siz
         co_await ticket->signal().get_within(std::chrono::hours(1), &interrupt);
     }
     co_return ticket;
+}
+
+Task<SharedSemaphore::Permit> SharedSemaphore::acquire(std::string key, std::size_t capacity,
+                                                       std::chrono::milliseconds timeout) {
+    auto ticket = std::make_shared<Ticket>(*this, std::move(key), capacity, co_await asio::this_coro::executor);
+    co_await ticket->signal().get_within(timeout);
+    co_return ticket->signal().is_set() ? ticket : nullptr;
+}
+
+void SharedSemaphore::set_capacity(const std::string& key, std::size_t capacity) {
+    const std::lock_guard lock(mutex_);
+    const auto found = queues_.find(key);
+    if (found == queues_.end()) return;
+    found->second.capacity = capacity;
+    Ticket::grant(found->second);
 }
 
 }  // namespace oncegate::async

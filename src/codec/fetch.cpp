@@ -1,5 +1,6 @@
 #include "codec/fetch.hpp"
 
+#include <algorithm>
 #include <cstdlib>
 
 #include "base/clock.hpp"
@@ -26,7 +27,15 @@ Task<Result<BufferedResponse, StreamError>> fetch(ClientStream& stream, const ht
     for (;;) {
         const auto part = co_await stream.read(std::chrono::ceil<Timeout>(deadline - Clock::now()), 1);
         if (!part) co_return part.error();
-        response.too_large = response.body.size() + part->data.size() > limits.body_bytes;
+        const auto size = response.body.size() + part->data.size();
+        response.too_large = size > limits.body_bytes;
+        if (!response.too_large && limits.reserve != nullptr) {
+            // If concurrent responses grew in small steps, all of them could run out of room before one is complete.
+            const auto expected =
+                std::clamp<std::size_t>(stream.declared_length().value_or(0), size, limits.body_bytes);
+            response.too_large = !(*limits.reserve)(expected);
+            if (!response.too_large) response.body.reserve(expected);
+        }
         if (!response.too_large) response.body.append(part->data);
         if (part->last || response.too_large) co_return std::move(response);
     }

@@ -1,6 +1,7 @@
 #pragma once
 // Sends a request with an in-memory body and buffers the whole response.
 
+#include <functional>
 #include <string>
 
 #include "codec/stream.hpp"
@@ -10,13 +11,15 @@ namespace oncegate::codec {
 struct BufferedResponse {
     http::ResponseHead head;
     std::string body;
-    bool too_large = false;  ///< The body exceeds the limit, and `body` is incomplete.
+    bool too_large = false;  ///< The body exceeds the limits, and `body` is incomplete.
 };
 
 struct FetchLimits {
     Timeout write_idle{};
     Timeout response{};  ///< The time allowed from the end of the request to the end of the response.
     std::size_t body_bytes = 0;
+    /// If not null, it is called with the size to which the body will grow, and returns false to refuse that size.
+    const std::function<bool(std::size_t)>* reserve = nullptr;
 };
 
 /// Sends a request and reads the final response. The arguments must stay valid until the task ends. If `status` is

@@ -7,6 +7,7 @@
 #include "async/shared_semaphore.hpp"
 #include "idempotency/finalizer.hpp"
 #include "idempotency/limits/storage_budget.hpp"
+#include "idempotency/lookup/turns.hpp"
 #include "idempotency/lookup/user_cache.hpp"
 
 namespace oncegate::idempotency {
@@ -19,6 +20,7 @@ struct SharedState {
     async::SharedSemaphore deliveries{};  ///< Applies `completer.concurrency`, by route ID.
     UserCache users{};
     SingleFlight pending_lookups{};  ///< By the key in `users`.
+    LookupTurns lookup_turns{};
 };
 
 struct QueuedRequest;

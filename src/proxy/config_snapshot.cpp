@@ -86,6 +86,16 @@ upstream::PoolOptions pool_options(const config::Upstream& upstream, const Confi
     return options;
 }
 
+/// Converts the options of an upstream's pool to those of its pool for identity lookups.
+upstream::PoolOptions lookup_pool_options(upstream::PoolOptions options, std::size_t limit) {
+    // idempotency/lookup/turns applies the limit to all threads together, so one thread may use all of it.
+    options.max_connections = limit;
+    options.changes_health = false;
+    // On some servers, even an idle connection occupies a worker.
+    options.idle = std::min<codec::Timeout>(options.idle, std::chrono::seconds(1));
+    return options;
+}
+
 /// Names the services that supply the values of `credentials.identity`. Another one can give a user another value.
 std::vector<std::string> identity_sources(const config::Config& config, const config::Route& route) {
     const auto& rule = route.policy->credentials;
@@ -292,6 +302,13 @@ std::size_t per_worker_limit(std::size_t total, std::size_t index, std::size_t w
     return std::max<std::size_t>(1, total / workers + (index < total % workers ? 1 : 0));
 }
 
+std::size_t lookup_limit(const config::Config& config, std::size_t upstream) {
+    const bool has_lookups = std::ranges::any_of(config.routes, [&](const config::Route& route) {
+        return route.upstream == upstream && route.policy && route.policy->credentials.lookup;
+    });
+    return has_lookups ? std::max<std::size_t>(1, pool_limit(config.upstreams[upstream]) / 2) : 0;
+}
+
 WorkerConfig::WorkerConfig(std::shared_ptr<const ConfigSnapshot> loaded, const Executor& executor, WorkerIndex worker,
                            std::atomic<int>& open_connections, telemetry::Logger& log, const WorkerConfig* previous)
     : snapshot_(std::move(loaded)),
@@ -305,16 +322,21 @@ WorkerConfig::WorkerConfig(std::shared_ptr<const ConfigSnapshot> loaded, const E
             previous == nullptr ? std::nullopt : find_identical_upstream(previous->config(), upstreams[i]);
         // The TLS files may have changed even if the settings are the same.
         const bool reusable = old_index && previous->snapshot().upstream(*old_index).tls == snapshot().upstream(i).tls;
-        pools_.push_back(
-            reusable ? previous->pools_[*old_index]
-                     : std::make_shared<upstream::Pool>(executor, pool_options(upstreams[i], snapshot().upstream(i),
-                                                                               worker, open_connections, log)));
+        const auto options = pool_options(upstreams[i], snapshot().upstream(i), worker, open_connections, log);
+        pools_.push_back(reusable ? previous->pools_[*old_index] : std::make_shared<upstream::Pool>(executor, options));
+        auto& lookups = lookup_pools_.emplace_back();
+        const auto limit = lookup_limit(config(), i);
+        if (limit == 0) continue;
+        if (reusable) lookups = previous->lookup_pools_[*old_index];
+        if (!lookups) lookups = std::make_shared<upstream::Pool>(executor, lookup_pool_options(options, limit));
     }
 }
 
 void WorkerConfig::retire(const WorkerConfig* next) {
-    for (const auto& pool : pools_) {
-        if (next == nullptr || !std::ranges::contains(next->pools_, pool)) pool->shut_down();
+    for (const auto list : {&WorkerConfig::pools_, &WorkerConfig::lookup_pools_}) {
+        for (const auto& pool : this->*list) {
+            if (pool && (next == nullptr || !std::ranges::contains(next->*list, pool))) pool->shut_down();
+        }
     }
 }
 

@@ -107,6 +107,10 @@ struct WorkerIndex {
 /// Returns one worker's share of a process-wide limit. The minimum share is 1, so the sum can exceed `total`.
 std::size_t per_worker_limit(std::size_t total, std::size_t index, std::size_t workers);
 
+/// Returns how many identity lookups a process may send to the upstream with index `upstream` at once: half of its
+/// pool, and at least one. Returns zero if no route sends it any.
+std::size_t lookup_limit(const config::Config& config, std::size_t upstream);
+
 /// A configuration snapshot together with one worker's upstream connection pools and work queue. Use it only on that
 /// worker's thread.
 class WorkerConfig {
@@ -119,6 +123,8 @@ class WorkerConfig {
     const ConfigSnapshot& snapshot() const { return *snapshot_; }
     const config::Config& config() const { return snapshot_->config(); }
     upstream::Pool& pool(std::size_t upstream) const { return *pools_[upstream]; }
+    /// Returns the separate pool for identity lookups, whose capacity is lookup_limit(). That limit must not be zero.
+    upstream::Pool& lookup_pool(std::size_t upstream) const { return *lookup_pools_[upstream]; }
     /// Returns the queue that inspects a body of this size. A large body can take many seconds, so it has its own.
     async::WorkQueue& work_queue(std::uint64_t body_bytes) const {
         return body_bytes > 1U << 20 ? *large_body_queue_ : *work_queue_;
@@ -135,6 +141,7 @@ class WorkerConfig {
  private:
     std::shared_ptr<const ConfigSnapshot> snapshot_;
     std::vector<std::shared_ptr<upstream::Pool>> pools_;
+    std::vector<std::shared_ptr<upstream::Pool>> lookup_pools_;  ///< Null for an upstream without lookups.
     /// Shared with the previous configuration.
     std::shared_ptr<async::WorkQueue> work_queue_, large_body_queue_, file_queue_;
     std::shared_ptr<base::TokenCache> token_cache_ = std::make_shared<base::TokenCache>();

@@ -22,6 +22,8 @@ struct RouteContext {
     const config::Route& route = worker_config.config().routes[route_index];
     /// Read before any `key_hash` is computed, because the secret can change during the request.
     const bool has_shared_log_ids = process.log_ids.is_shared();
+    /// The part of `timeouts.connect` that was spent waiting for a restart of the upstream, before an identity lookup.
+    codec::Timeout restart_waited{};
 
     /// Returns the ID that a client can quote to find its record, or an empty string if there is none.
     std::string reference() const { return has_shared_log_ids ? info.key_hash : std::string(); }

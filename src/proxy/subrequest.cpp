@@ -32,12 +32,12 @@ std::optional<RequestContext> route_subrequest(const RequestContext& request, co
 }
 
 Task<SubrequestResult> subrequest(const RequestContext& request, std::size_t upstream, http::RequestHead head,
-                                  codec::FetchLimits limits, telemetry::Timings& timings, codec::Timeout restart_wait,
-                                  upstream::Balancing balancing) {
+                                  codec::FetchLimits limits, telemetry::Timings& timings,
+                                  std::optional<codec::Timeout> restart_wait, upstream::Pool* pool) {
     const telemetry::ScopedTimer timer(timings, head.method == "GET" ? "GET" : "OPTIONS");
     auto& timing = timings.current();
-    auto& pool = request.worker_config.pool(upstream);
-    auto response = co_await fetch(pool, std::move(head), "", limits, &timing.server, restart_wait, balancing);
+    if (pool == nullptr) pool = &request.worker_config.pool(upstream);
+    auto response = co_await fetch(*pool, std::move(head), "", limits, &timing.server, restart_wait);
     if (response) {
         timing.status = response->head.status;
         request.snapshot().upstream(upstream).counts->count_response(base::SteadyClock::now() - timing.start);

@@ -19,11 +19,10 @@ http::RequestHead make_subrequest(const RequestContext& request, std::string tar
 std::optional<RequestContext> route_subrequest(const RequestContext& request, const std::string& target);
 
 /// Sends `head` to the upstream with index `upstream` and adds the call to `timings`. See upstream::fetch() for
-/// the last two arguments.
+/// `restart_wait`. If `pool` is not null, it replaces the upstream's usual pool.
 Task<SubrequestResult> subrequest(const RequestContext& request, std::size_t upstream, http::RequestHead head,
                                   codec::FetchLimits limits, telemetry::Timings& timings,
-                                  codec::Timeout restart_wait = {},
-                                  upstream::Balancing balancing = upstream::Balancing::counted);
+                                  std::optional<codec::Timeout> restart_wait = {}, upstream::Pool* pool = nullptr);
 /// Sends `head` to the route's upstream with the route's timeouts.
 Task<SubrequestResult> subrequest(const RequestContext& request, http::RequestHead head);
 

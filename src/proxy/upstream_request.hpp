@@ -108,7 +108,7 @@ class UpstreamRequest {
     http::Handoff handoff_ = http::Handoff::reuse;
     upstream::Reuse reuse_ = upstream::Reuse::any;
     upstream::HandoffResult handoff_result_ = upstream::HandoffResult::ready;
-    upstream::RestartWait restart_{request_.upstream().timeouts.connect};
+    upstream::RestartWait restart_{request_.upstream().timeouts.connect - request_.restart_waited};
     std::chrono::steady_clock::time_point sent_at_;
     std::chrono::nanoseconds response_delay_{};
     upstream::Purpose purpose_ = upstream::Purpose::plain;

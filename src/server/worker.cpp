@@ -21,7 +21,8 @@ DescriptorLimits divide_descriptors(std::uint64_t descriptors, const config::Con
     std::uint64_t reserved =
         64 + config.store.connections + workers * (8 + config.server.listeners.size() + max_refused_connections);
     std::uint64_t pools = 0;
-    for (const auto& upstream : config.upstreams) pools += std::max(upstream.max_connections, workers);
+    for (std::size_t i = 0; i < config.upstreams.size(); ++i)
+        pools += std::max(config.upstreams[i].max_connections, workers) + proxy::lookup_limit(config, i);
     // Many large pools are rarely full together, and must not leave the clients without descriptors.
     reserved += std::min(pools, descriptors / 2);
     const auto shared = (descriptors - std::min(reserved, descriptors / 8 * 7)) / 5 * 4;

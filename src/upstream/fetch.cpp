@@ -2,23 +2,35 @@
 
 #include <fmt/format.h>
 
+#include "async/with_timeout.hpp"
 #include "upstream/restart_wait.hpp"
 
 namespace oncegate::upstream {
 
+namespace {
+
+/// A server that stops may close its listener only after its connections. Without this pause, the only repetition of a
+/// request could be lost in that listener's queue.
+constexpr codec::Timeout listener_close_delay{20};
+
+}  // namespace
+
 Task<Result<codec::BufferedResponse, FetchError>> fetch(Pool& pool, http::RequestHead head, std::string_view body,
                                                         codec::FetchLimits limits, const base::Endpoint** server,
-                                                        std::chrono::milliseconds restart_wait, Balancing balancing) {
+                                                        std::optional<codec::Timeout> restart_wait) {
     using Kind = codec::StreamError::Kind;
     const bool has_host = head.fields.contains("Host");
     const auto purpose = purpose_of(head, false, false);
-    RestartWait restart(restart_wait);
-    for (int retries = 2;;) {
-        auto connection = co_await pool.acquire(Reuse::any, purpose, nullptr, balancing);
+    RestartWait restart(restart_wait.value_or(codec::Timeout(0)));
+    bool is_repetition = false;
+    for (int unsent_streams = 0;;) {
+        // The request itself may make the server close a connection, so its repetition uses none that others need.
+        auto connection = co_await (is_repetition ? pool.acquire(Reuse::single_use, Purpose::isolated)
+                                                  : pool.acquire(Reuse::any, purpose));
         if (!connection) {
             const bool retry = co_await restart.back_off_after(pool, connection.error());
             if (retry) continue;
-            co_return FetchError{std::nullopt, connection.error().text};
+            co_return FetchError{std::nullopt, connection.error().text, connection.error().may_be_restart()};
         }
         const auto& peer = connection->peer_name();
         if (server != nullptr) *server = &connection->server();
@@ -34,11 +46,12 @@ Task<Result<codec::BufferedResponse, FetchError>> fetch(Pool& pool, http::Reques
             co_return std::move(*response);
         }
         const auto kind = response.error().kind;
-        if (kind == Kind::closed) {
-            // Each of these retries uses up an idle connection, so they need no limit.
-            if (!connection->is_http2() && connection->reused()) continue;
-            // A server that stops also closes the new connections that it has not read from.
-            if ((connection->is_http2() || restart_wait.count() > 0) && retries-- > 0) continue;
+        if (kind == Kind::closed && !is_repetition) {
+            const bool is_http2 = connection->is_http2();
+            if (is_http2 && stream.send_state() == http::SendState::not_sent && ++unsent_streams <= 2) continue;
+            if (restart_wait) co_await async::wait_for_timeout(listener_close_delay);
+            is_repetition = is_http2 || connection->reused() || restart_wait;
+            if (is_repetition) continue;
         }
         connection->report_failure();
         co_return FetchError{kind, fmt::format("{}: {}", peer, codec::describe_response_error(kind, stream))};

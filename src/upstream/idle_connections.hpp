@@ -26,6 +26,7 @@ enum class Reuse : std::uint8_t {
     recent,        ///< Those that have been idle for at most `max_recent_idle`.
     recent_local,  ///< The recent ones for which is_local() is true.
     none,
+    single_use,  ///< None, even with HTTP/2. A new HTTP/2 connection closes after the request.
 };
 
 /// Returns true if this process can inspect the server's end of `connection`.

@@ -130,6 +130,9 @@ struct Pool::State {
         return {shares && purpose == Purpose::keyed ? options.max_keyed_streams : 1, Start::immediate};
     }
 
+    bool admit(Peer& peer, clock::time_point now) const {
+        return options.changes_health ? options.health->admit(peer, now) : options.health->usable(peer, now);
+    }
     /// Returns the peer that is `offset` positions after the round-robin cursor.
     std::size_t round_robin_index(std::size_t offset) const { return (next_peer + offset) % peers.size(); }
     std::optional<std::size_t> preferred(clock::time_point now) const;
@@ -308,6 +311,7 @@ PooledConnection Pool::check_out(const std::shared_ptr<PoolPeer>& peer, clock::t
     PooledConnection acquired;
     acquired.pool_ = this;
     acquired.peer_ = peer;
+    if (reuse == Reuse::single_use) return acquired;
     if (state_->expects_http2(*peer, purpose)) {
         acquired.http2_stream_ = peer->group(purpose).open.open_any_stream();
     } else {
@@ -317,7 +321,7 @@ PooledConnection Pool::check_out(const std::shared_ptr<PoolPeer>& peer, clock::t
     return acquired;
 }
 
-std::optional<PooledConnection> Pool::try_acquire(Reuse reuse, Purpose purpose, Balancing balancing) {
+std::optional<PooledConnection> Pool::try_acquire(Reuse reuse, Purpose purpose) {
     State& state = *state_;
     if (state.idle.size() == 0 && state.options.protocol == base::Protocol::http1) return std::nullopt;
     if (in_use() >= capacity()) return std::nullopt;
@@ -326,18 +330,14 @@ std::optional<PooledConnection> Pool::try_acquire(Reuse reuse, Purpose purpose, 
     const std::size_t index = state.preferred(now).value_or(state.round_robin_index(0));
     auto acquired = check_out(state.peers[index], now, reuse, purpose);
     if (!acquired.reused_ || acquired.needs_ping()) return std::nullopt;
-    acquired.balancing_ = balancing;
-    if (balancing == Balancing::counted) {
-        state.options.health->admit(*state.peers[index]->shared, now);
-        state.next_peer = index + 1;
-    }
+    state.admit(*state.peers[index]->shared, now);
+    state.next_peer = index + 1;
     acquired.permit_ = state.permits.try_acquire();
     return acquired;
 }
 
-Task<Result<PooledConnection, AcquireError>> Pool::acquire(Reuse reuse, Purpose purpose, async::Consumer* consumer,
-                                                           Balancing balancing) {
-    if (auto reused = try_acquire(reuse, purpose, balancing)) co_return std::move(*reused);
+Task<Result<PooledConnection, AcquireError>> Pool::acquire(Reuse reuse, Purpose purpose, async::Consumer* consumer) {
+    if (auto reused = try_acquire(reuse, purpose)) co_return std::move(*reused);
     State& state = *state_;
     if (consumer != nullptr && in_use() >= capacity()) consumer->wait_for_permit(state.permits);
     const auto client = consumer != nullptr ? consumer->account().client() : async::ClientId();
@@ -352,8 +352,6 @@ Task<Result<PooledConnection, AcquireError>> Pool::acquire(Reuse reuse, Purpose 
     const auto start = clock::now();
     // A name can have many addresses that all time out, so the limit depends only on the number of servers.
     const auto give_up = start + state.options.connect * (state.options.servers.size() + 2);
-    auto& health = *state.options.health;
-    const bool is_counted = balancing == Balancing::counted;
     std::size_t tried = 0;
     // The first pass tries only healthy peers. If there are none, the second pass tries all peers, because the request
     // would otherwise be certain to fail.
@@ -361,12 +359,9 @@ Task<Result<PooledConnection, AcquireError>> Pool::acquire(Reuse reuse, Purpose 
         for (std::size_t offset = 0; offset < peers.size(); ++offset) {
             const std::size_t index = (first + offset) % peers.size();
             if (tried >= state.options.servers.size() && clock::now() >= give_up) break;
-            auto& peer = *peers[index]->shared;
-            if (pass == 0 && !(is_counted ? health.admit(peer, clock::now()) : health.usable(peer, clock::now())))
-                continue;
-            if (tried++ == 0 && is_counted) state.next_peer = index + 1;
+            if (pass == 0 && !state.admit(*peers[index]->shared, clock::now())) continue;
+            if (tried++ == 0) state.next_peer = index + 1;
             auto acquired = check_out(peers[index], clock::now(), reuse, purpose);
-            acquired.balancing_ = balancing;
             if (acquired.needs_ping()) co_await confirm_stream(acquired, purpose);
             if (!acquired.reused_) {
                 const auto connected = co_await connect_or_join(acquired, purpose);
@@ -375,6 +370,7 @@ Task<Result<PooledConnection, AcquireError>> Pool::acquire(Reuse reuse, Purpose 
                     continue;
                 }
             }
+            if (reuse == Reuse::single_use && acquired.is_http2()) acquired.http2_stream_->retire_connection();
             acquired.permit_ = std::move(permit);
             state.unreachable_since.reset();
             co_return std::move(acquired);
@@ -387,7 +383,9 @@ Task<Result<PooledConnection, AcquireError>> Pool::acquire(Reuse reuse, Purpose 
 }
 
 bool Pool::is_unreachable(std::chrono::milliseconds duration) const {
-    return state_->unreachable_since && clock::now() - *state_->unreachable_since > duration;
+    const auto now = clock::now();
+    const auto& since = state_->unreachable_since;
+    return since && now - *since > duration && now - state_->last_unreachable <= max_outage_gap;
 }
 
 std::size_t Pool::idle() const { return state_->idle.size(); }
@@ -427,11 +425,13 @@ HandoffWaits& PooledConnection::handoff_waits() { return peer_->handoff_waits; }
 Peer& PooledConnection::peer() { return *peer_->shared; }
 
 void PooledConnection::report_success() {
-    if (balancing_ == Balancing::counted) pool_->state_->options.health->report_success(*peer_->shared);
+    const auto& options = pool_->state_->options;
+    if (options.changes_health) options.health->report_success(*peer_->shared);
 }
 
 void PooledConnection::report_failure() {
-    if (balancing_ == Balancing::counted) pool_->state_->options.health->report_failure(*peer_->shared, clock::now());
+    const auto& options = pool_->state_->options;
+    if (options.changes_health) options.health->report_failure(*peer_->shared, clock::now());
 }
 
 void PooledConnection::finish() && {

@@ -31,6 +31,7 @@ struct PoolOptions {
     base::Protocol protocol = base::Protocol::http1;
     std::size_t max_keyed_streams = 16;         ///< The maximum number of keyed requests per HTTP/2 connection.
     std::shared_ptr<Health> health;             ///< Optional, shared between pools, and indexed like `servers`.
+    bool changes_health = true;                 ///< If false, the pool follows `health` but reports nothing to it.
     std::shared_ptr<const net::TlsClient> tls;  ///< Required only for https servers.
     std::string tls_server_name;                ///< If empty, the server's host name is used.
     std::chrono::milliseconds connect{2'000};
@@ -59,10 +60,6 @@ struct HandoffWaits {
     std::int64_t started = 0;
     std::int64_t finished = 0;
 };
-
-/// Whether a request affects the health of servers and the order in which they are used. An auxiliary request that
-/// precedes each real one would otherwise leave some servers only auxiliary requests.
-enum class Balancing : bool { counted, ignored };
 
 class Pool;
 struct PoolPeer;
@@ -125,7 +122,6 @@ class PooledConnection {
     std::unique_ptr<codec::http2::RequestStream> http2_stream_;
     bool reused_ = false;
     bool closes_ = false;
-    Balancing balancing_ = Balancing::counted;
 };
 
 /// Selects a peer for each request and provides a new or reused connection to it.
@@ -141,19 +137,16 @@ class Pool {
     Pool& operator=(const Pool&) = delete;
 
     /// Returns a reusable idle connection to the selected peer, or nullopt. This fast path needs no coroutine, so
-    /// callers should try it before acquire(). `reuse` applies only to HTTP/1.1.
-    std::optional<PooledConnection> try_acquire(Reuse reuse = Reuse::any, Purpose purpose = Purpose::plain,
-                                                Balancing balancing = Balancing::counted);
+    /// callers should try it before acquire(). HTTP/2 ignores `reuse`, except for Reuse::single_use.
+    std::optional<PooledConnection> try_acquire(Reuse reuse = Reuse::any, Purpose purpose = Purpose::plain);
 
     /// Returns an idle connection or opens a new one. Each peer is tried at most once, for up to `connect`. If all
     /// connections are in use, the call queues for up to the `connect` timeout and then fails with `exhausted`.
     /// Clients take turns in that queue. `consumer` is told when it waits and when it holds a permit.
     Task<Result<PooledConnection, AcquireError>> acquire(Reuse reuse = Reuse::any, Purpose purpose = Purpose::plain,
-                                                         async::Consumer* consumer = nullptr,
-                                                         Balancing balancing = Balancing::counted);
+                                                         async::Consumer* consumer = nullptr);
 
-    /// Returns true if connection attempts have kept failing for longer than `duration`. Call it after acquire() has
-    /// failed.
+    /// Returns true if connection attempts have kept failing for longer than `duration`, and the latest was recent.
     bool is_unreachable(std::chrono::milliseconds duration) const;
 
     std::size_t idle() const;

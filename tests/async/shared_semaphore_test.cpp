@@ -56,5 +56,27 @@ TEST_CASE("an interrupted caller does not keep a permit of a shared semaphore") 
     CHECK(run(io, semaphore.acquire("route", 1, never)));
 }
 
+Task<void> wait_for_permit(async::SharedSemaphore& semaphore, async::SharedSemaphore::Permit& permit) {
+    permit = co_await semaphore.acquire("route", 1, std::chrono::hours(1));
+}
+
+TEST_CASE("a caller of a shared semaphore waits until its timeout or a larger capacity") {
+    async::SharedSemaphore semaphore;
+    asio::io_context io;
+    const auto first = run(io, semaphore.acquire("route", 1, std::chrono::hours(1)));
+    CHECK(first);
+    CHECK_FALSE(run(io, semaphore.acquire("route", 1, std::chrono::milliseconds(1))));
+
+    async::SharedSemaphore::Permit second;
+    async::TaskSet tasks(io.get_executor(), [](const std::exception_ptr&) { FAIL(); });
+    tasks.spawn(wait_for_permit(semaphore, second));
+    io.restart();
+    io.poll();
+    CHECK_FALSE(second);
+    semaphore.set_capacity("route", 2);
+    io.run();
+    CHECK(second);
+}
+
 }  // namespace
 }  // namespace oncegate::test::shared_semaphore_test

@@ -69,6 +69,19 @@ std::optional<std::string_view> signer_id(std::string_view scheme, std::string_v
     return is_signed ? std::optional(std::string_view()) : std::nullopt;
 }
 
+/// Returns true if the name of a parameter contains "nonce", as `oauth_nonce` and `nonce_str` do.
+bool has_nonce_parameter(std::string_view authorization) {
+    if (!authorization.contains('=')) return false;
+    const auto text = base::to_lower(authorization);
+    for (std::string_view rest = text; rest.contains("nonce");) {
+        rest.remove_prefix(rest.find("nonce"));
+        base::take_while(rest, [](char c) { return base::is_alpha(c) || c == '_' || c == '-'; });
+        base::skip_ows(rest);
+        if (rest.starts_with('=')) return true;
+    }
+    return false;
+}
+
 }  // namespace
 
 std::string claimed_caller(std::string_view authorization) {
@@ -89,6 +102,14 @@ std::string claimed_caller(std::string_view authorization) {
         if (base::iequals(scheme, known) && !rest.empty()) return fmt::format("{} {}", known, rest);
     }
     return std::string(authorization);
+}
+
+bool may_be_single_use(std::string_view authorization) {
+    auto rest = authorization;
+    const auto scheme = base::take_while(rest, [](char c) { return c != ' ' && c != '\t'; });
+    base::skip_ows(rest);
+    if (base::iequals(scheme, "Digest") || has_nonce_parameter(authorization)) return true;
+    return base::count_up_to(rest, ':', 2) == 2 && signer_id(scheme, rest);
 }
 
 std::string_view issuer_path(std::string_view caller) {

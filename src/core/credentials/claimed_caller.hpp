@@ -17,6 +17,11 @@ namespace oncegate::core {
 /// record depends on core/credentials/selection.
 std::string claimed_caller(std::string_view authorization);
 
+/// Returns true if a service may accept this Authorization header only once. That is the case if it has a nonce, either
+/// as a parameter, as in OAuth 1.0 and Digest, or in a signature such as "hmac ID:SIGNATURE:NONCE:TIME". A header with
+/// one colon, such as "ApiKey ann:SECRET", has no room for a nonce.
+bool may_be_single_use(std::string_view authorization);
+
 /// Returns true if a result of claimed_caller() names no user, so that many users may share it. This is the case for a
 /// JWT whose subject is missing, null or encrypted, and for a signed request whose ID cannot be found.
 bool is_shared_caller(std::string_view caller);

@@ -5,13 +5,28 @@
 #include "base/text/ascii.hpp"
 #include "core/credentials/names.hpp"
 #include "core/credentials/verified_caller.hpp"
+#include "core/record/decide.hpp"
 #include "http/content_coding.hpp"
 
 namespace oncegate::core {
 
+namespace {
+
+/// Returns true for zero, a negative integer and the nil UUID. `id` must not be empty.
+bool is_placeholder_id(std::string_view id) {
+    if (id.find_first_not_of("0+-") == id.npos) return true;
+    return base::consume(id, '-') && std::ranges::all_of(id, base::is_digit);
+}
+
+}  // namespace
+
 LookupResult classify_failed_lookup(std::optional<int> status) {
     if (!status || *status == 429 || *status >= 500) return LookupResult::unavailable;
     return *status == 401 ? LookupResult::unauthorized : LookupResult::unusable;
+}
+
+bool waits_for_restart(const Policy& policy, const Record* record) {
+    return policy.delivery != Delivery::async && (record == nullptr || !occupies_key(policy, *record));
 }
 
 bool is_sent_in_lookup(const Policy& policy, std::string_view name) {
@@ -50,6 +65,9 @@ Result<base::Digest, Error> read_user(const IdentityLookup& rule, const http::Re
     for (const auto& pointer : rule.id) {
         const auto value = identifier_at(*document, pointer);
         if (!value) return Error{fmt::format("json:{} {}", pointer, value.error().message)};
+        if (is_placeholder_id(*value))
+            return Error{
+                fmt::format("json:{} is zero or negative, and machine tokens often share such an ID", pointer)};
         hash.update_prefixed(*value);
     }
     return hash.finish();

@@ -9,6 +9,7 @@
 #include "base/json/document.hpp"
 #include "base/result.hpp"
 #include "core/key/fingerprint.hpp"
+#include "core/record/record.hpp"
 
 namespace oncegate::core {
 
@@ -29,13 +30,18 @@ struct LookupState {
 /// Returns the result of a lookup that has not identified the user. `status` is nullopt if there was no response.
 LookupResult classify_failed_lookup(std::optional<int> status);
 
+/// Returns true if a request whose lookup was refused a connection waits for the service to restart. Only a request
+/// that will be forwarded does, because it would have to wait anyway. `record` is the record of its key, or null.
+bool waits_for_restart(const Policy& policy, const Record* record);
+
 /// Returns true if a lookup keeps this header of the request that the route would forward.
 bool is_sent_in_lookup(const Policy& policy, std::string_view name);
 
 /// Returns the string or integer at `pointer`, with all its digits. The error completes a sentence about the pointer.
 Result<std::string_view, Error> identifier_at(const base::JsonDocument& document, std::string_view pointer);
 
-/// Returns a digest of the user that the 200 response to `lookup` names, or the reason why it names none.
+/// Returns a digest of the user that the 200 response to `lookup` names, or the reason why it names none. Zero
+/// and negative integers name none, because services share them between machine tokens: Gitea gives -2 to every job.
 Result<base::Digest, Error> read_user(const IdentityLookup& rule, const http::RequestHead& lookup,
                                       const http::Fields& fields, std::string_view body);
 

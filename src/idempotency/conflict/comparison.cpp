@@ -29,12 +29,28 @@ std::string explain_other_response(std::string_view name) {
             : "A recorded stream can be replayed only from its start.");
 }
 
+/// Returns why the route's identity lookup has not shown that the request has the user of `record`.
+std::string explain_lookup(const KeyedRequest& keyed, const core::Record& record) {
+    const auto& request = keyed.request;
+    const auto& path = request.route.policy->credentials.lookup.value().get;
+    if (!keyed.identity.lookup) return "the identity lookup is not sent with this request's kind of Authorization";
+    if (!record.fingerprint.caller || !keyed.fingerprint.caller) {
+        return fmt::format("the identity lookup GET {} named no user for {} request; see {}", path,
+                           record.fingerprint.caller ? "this" : "the first",
+                           "deploy/docs/how-to/troubleshooting.md#failed-identity-lookups");
+    }
+    if (!core::has_identity_setting(record, request.snapshot().route(request.route_index).identity_setting))
+        return "the first request was verified with another setting than this route's identity lookup";
+    return fmt::format("the identity lookup GET {} named different users", path);
+}
+
 /// Returns what the operator can do about a request whose Authorization header differs from that of `record`.
-std::string_view advice_for_token(const KeyedRequest& keyed, const core::Record& record) {
+std::string advice_for_token(const KeyedRequest& keyed, const core::Record& record) {
     const auto& policy = *keyed.request.route.policy;
     const auto& caller = keyed.fingerprint.caller;
     if (caller && caller == record.fingerprint.caller) return "credentials.include lists that header";
-    if (core::mixes_users(policy, keyed.identity.scope)) return core::mixed_users_advice;
+    if (policy.credentials.lookup) return explain_lookup(keyed, record);
+    if (core::mixes_users(policy, keyed.identity.scope)) return std::string(core::mixed_users_advice);
     if (!policy.credentials.verifies_callers()) {
         return "to give a new token its replay, set credentials.identity or --identify; see "
                "deploy/docs/concepts/callers.md";
@@ -48,7 +64,7 @@ std::string_view advice_for_token(const KeyedRequest& keyed, const core::Record&
 void report_credential(const KeyedRequest& keyed, const core::Record& record, const std::string& name) {
     auto& request = keyed.request;
     request.info.differing_credential = name;
-    std::string_view advice;
+    std::string advice;
     if (name.ends_with(":authorization")) {
         advice = advice_for_token(keyed, record);
     } else if (name != core::verified_caller_difference && !core::affects_response(role_of_credential(name))) {
@@ -113,6 +129,10 @@ proxy::Rejection Comparison::rejection(const core::Mismatch& mismatch, const cor
     if (mismatch.is_temporary()) return failed_lookup(keyed_, kind);
     if (kind == ProblemKind::credentials_mismatch) {
         report_credential(keyed_, record, mismatch.credential);
+        // report_held_guard() counts the requests that have met the holder of their guard.
+        const bool is_holder = record.guard && !record.is_local && record.id != keyed_.identity.id;
+        if (mismatch.may_be_retry && mismatch.credential.ends_with(":authorization") && !is_holder)
+            ++keyed_.request.metrics().token_conflicts;
         if (core::affects_response(role_of_credential(mismatch.credential)))
             return proxy::rejection(kind, explain_other_response(mismatch.credential));
     }

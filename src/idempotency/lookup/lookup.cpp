@@ -2,33 +2,16 @@
 
 #include <fmt/format.h>
 
-#include "async/with_timeout.hpp"
 #include "base/text/ascii.hpp"
-#include "proxy/subrequest.hpp"
+#include "core/credentials/claimed_caller.hpp"
+#include "idempotency/lookup/send.hpp"
+#include "idempotency/store_call.hpp"
 #include "upstream/connection_auth.hpp"
+#include "upstream/restart_wait.hpp"
 
 namespace oncegate::idempotency {
 
 namespace {
-
-constexpr std::chrono::seconds lookup_timeout{2};
-constexpr std::size_t max_lookup_body_bytes = 1U << 20;
-
-/// Returns the lookup with its trace and the headers that can affect its result. A header that the route sets may be
-/// one.
-http::RequestHead lookup_head(const proxy::RequestContext& request) {
-    const auto& policy = *request.route.policy;
-    auto head = request.upstream_head();
-    head.method = "GET";
-    head.target = policy.credentials.lookup.value().get;
-    head.fields.remove_if([&](const http::FieldView& field) {
-        const auto is_field = [&](const auto& set) { return base::iequals(set.first, field.name); };
-        if (std::ranges::none_of(request.route.request_headers.set, is_field))
-            return !core::is_sent_in_lookup(policy, field.name);
-        return base::iequals(field.name, "Cookie") || base::cgi_name_starts_with(field.name, "Content-");
-    });
-    return head;
-}
 
 base::Digest cache_key(const proxy::RequestContext& request, const http::RequestHead& head) {
     base::Sha256 hash;
@@ -52,52 +35,93 @@ void adopt_user(KeyedRequest& keyed, const LookedUpUser& found, bool is_fresh) {
     keyed.fingerprint.caller = core::user_digest(setting, keyed.identity.key, found.user);
 }
 
-/// Returns the user, or logs why the lookup has named none. `response` is nullopt after the timeout.
-LookedUpUser read_lookup(const proxy::RequestContext& request, const http::RequestHead& head,
-                         const std::optional<proxy::SubrequestResult>& response) {
-    std::optional<int> status;
-    auto cause = fmt::format("no response arrived within {} s", lookup_timeout.count());
-    if (response && !*response) cause = response->error().message;
-    if (response && *response) {
-        const auto& received = **response;
-        status = received.head.status;
-        cause = fmt::format("the status is {}", *status);
-        if (status == 200) {
-            const auto& rule = request.route.policy->credentials.lookup.value();
-            const auto user = core::read_user(rule, head, received.head.fields, received.body);
-            if (user) return {core::LookupResult::identified, *user};
-            cause = user.error().message;
-        }
-    }
-    const auto result = core::classify_failed_lookup(status);
+/// The lookup of one request.
+struct UserQuery {
+    Engine& engine;
+    KeyedRequest& keyed;
+    http::RequestHead head = lookup_head(keyed.request);
+    base::Digest key = cache_key(keyed.request, head);
+};
+
+/// Counts a lookup, and logs why it has named no user.
+void report_lookup(const UserQuery& query, const LookupOutcome& outcome) {
+    const auto& request = query.keyed.request;
+    const auto result = outcome.found.result;
+    ++request.metrics().identity_lookups[result];
+    if (result == core::LookupResult::identified) return;
     // The subject selects the limit on the rate, so that expired tokens cannot hide a wrong setting.
-    request.warn(fmt::format("{} identity lookup on route", telemetry::name_of(result)),
-                 fmt::format("GET {} named no user, because {}; see credentials.identity", head.target, cause));
-    return {result};
+    request.warn(
+        fmt::format("{} identity lookup on route", telemetry::name_of(result)),
+        fmt::format("GET {} named no user, because {}; see credentials.identity", query.head.target, outcome.cause));
 }
 
-Task<void> send_lookup(Engine& engine, KeyedRequest& keyed, http::RequestHead head, base::Digest key) {
-    const auto& request = keyed.request;
-    auto& info = request.info;
-    auto& fields = head.fields;
-    if (!fields.contains("User-Agent")) fields.add("User-Agent", "oncegate");
-    fields.set("Accept", "application/json");
-    fields.set("Accept-Encoding", "identity");
-    fields.set("Cache-Control", "no-cache, no-store");
-    if (request.route.sets_forwarding_headers())
-        inject_trace(info.tracing, child_number(telemetry::Dependency::authorization, info.authorization.count()),
-                     fields);
+/// Sends the lookup, and gives its result to the request and the cache. The caller reports a refused connection,
+/// because it may try again.
+Task<LookupOutcome> ask_upstream(const UserQuery& query) {
+    auto& shared = query.engine.shared;
+    auto outcome = co_await send_lookup(shared.lookup_turns, query.keyed.request, query.head);
+    if (!outcome.found.is_refused) report_lookup(query, outcome);
+    shared.users.insert(query.key, outcome.found, base::SteadyClock::now());
+    adopt_user(query.keyed, outcome.found, true);
+    query.keyed.identity.challenge = outcome.challenge;
+    co_return outcome;
+}
 
-    const codec::FetchLimits limits{lookup_timeout, lookup_timeout, max_lookup_body_bytes};
-    auto sending = proxy::subrequest(request, request.route.upstream, head, limits, info.authorization, lookup_timeout,
-                                     upstream::Balancing::ignored);
-    const auto response = co_await async::with_timeout(lookup_timeout, std::move(sending));
-    const auto found = read_lookup(request, head, response);
-    ++request.metrics().identity_lookups[found.result];
-    if (found.result == core::LookupResult::unauthorized)
-        keyed.identity.challenge = response.value()->head.fields.combined("WWW-Authenticate").value_or("");
-    engine.shared.users.insert(key, found, base::SteadyClock::now());
-    adopt_user(keyed, found, true);
+/// Adopts the cached result, and returns false if there is none.
+bool adopt_cached(const UserQuery& query) {
+    const auto cached = query.engine.shared.users.find(query.key, base::SteadyClock::coarse_now());
+    if (!cached || cached->is_refused) return false;
+    adopt_user(query.keyed, *cached, false);
+    return true;
+}
+
+/// Like ask_upstream(), but uses the lookup of a concurrent request if there is one.
+Task<LookupOutcome> ask_or_follow(const UserQuery& query) {
+    auto& shared = query.engine.shared;
+    auto role = shared.pending_lookups.join(query.key, query.engine.executor);
+    auto* follower = std::get_if<SingleFlight::Follower>(&role);
+    if (follower == nullptr) co_return co_await ask_upstream(query);
+    co_await follower->wait(LookupTurns::longest_wait + lookup_timeout);
+    const auto found = shared.users.find(query.key, base::SteadyClock::coarse_now()).value_or(LookedUpUser());
+    adopt_user(query.keyed, found, false);
+    co_return LookupOutcome{found, found.is_refused ? "the connection was refused" : ""};
+}
+
+/// Reads the request's record and applies core::waits_for_restart(). After a store error, the result is false.
+Task<bool> may_wait_for_restart(const UserQuery& query) {
+    const auto& request = query.keyed.request;
+    const auto& identity = query.keyed.identity;
+    const auto& policy = *request.route.policy;
+    auto& store = query.engine.store;
+    if (!core::waits_for_restart(policy, store.peek(identity.id).get())) co_return false;
+    for (const auto& id : {std::optional(identity.id), identity.exposed_id}) {
+        if (!id) continue;
+        const auto found = co_await lookup(request, store, *id);
+        if (!found || !core::waits_for_restart(policy, *found ? &**found : nullptr)) co_return false;
+    }
+    co_return true;
+}
+
+/// Repeats a lookup whose connection was refused, until the service is back or `timeouts.connect` has passed.
+///
+/// The request would otherwise wait after its claim, and the record would have no user. For the same reason, the
+/// request does not wait again if this function has given up.
+Task<LookupOutcome> ask_after_restart(const UserQuery& query, LookupOutcome outcome) {
+    auto& request = query.keyed.request;
+    const auto limit = request.upstream().timeouts.connect;
+    const auto is_long_outage = [&] {
+        return request.worker_config.pool(request.route.upstream).is_unreachable(limit) ||
+               request.worker_config.lookup_pool(request.route.upstream).is_unreachable(limit);
+    };
+    const auto start = base::SteadyClock::now();
+    for (upstream::RestartWait restart(limit); !is_long_outage() && co_await restart.back_off();) {
+        request.restart_waited = std::min(limit, std::chrono::ceil<codec::Timeout>(base::SteadyClock::now() - start));
+        if (adopt_cached(query)) co_return LookupOutcome();
+        outcome = co_await ask_or_follow(query);
+        if (!outcome.found.is_refused) co_return outcome;
+    }
+    request.restart_waited = limit;
+    co_return outcome;
 }
 
 }  // namespace
@@ -105,33 +129,27 @@ Task<void> send_lookup(Engine& engine, KeyedRequest& keyed, http::RequestHead he
 bool needs_lookup(const proxy::RequestContext& request) {
     const auto& policy = *request.route.policy;
     if (!policy.credentials.lookup || policy.mode != core::Mode::enforce) return false;
-    // The lookup would consume a Kerberos ticket or the nonce of Digest, and the request itself would then fail.
+    // The lookup would consume a Kerberos ticket or a nonce, and the request itself would then fail.
     const auto& fields = request.head().fields;
     const auto token = fields.find("Authorization").value_or("");
-    return !token.empty() && fields.count("Authorization") == 1 && !base::iequals(token.substr(0, 7), "Digest ") &&
+    return !token.empty() && fields.count("Authorization") == 1 && !core::may_be_single_use(token) &&
            upstream::connection_auth(fields) == upstream::ConnectionAuth::none;
 }
 
 Task<void> look_up_user(Engine& engine, KeyedRequest& keyed) {
-    auto head = lookup_head(keyed.request);
+    const UserQuery query{engine, keyed};
     // A client can remove its token from the forwarded request by listing it in Connection.
-    if (!head.fields.contains("Authorization")) co_return;
-    const auto key = cache_key(keyed.request, head);
-    auto cached = engine.shared.users.find(key, base::SteadyClock::coarse_now());
-    if (!cached) {
-        auto role = engine.shared.pending_lookups.join(key, engine.executor);
-        auto* follower = std::get_if<SingleFlight::Follower>(&role);
-        if (follower == nullptr) co_return co_await send_lookup(engine, keyed, std::move(head), key);
-        co_await follower->wait(lookup_timeout);
-        cached = engine.shared.users.find(key, base::SteadyClock::coarse_now());
-    }
-    adopt_user(keyed, cached.value_or(LookedUpUser()), false);
+    if (!query.head.fields.contains("Authorization") || adopt_cached(query)) co_return;
+    auto outcome = co_await ask_or_follow(query);
+    if (outcome.found.is_refused && co_await may_wait_for_restart(query))
+        outcome = co_await ask_after_restart(query, std::move(outcome));
+    if (outcome.found.is_refused) report_lookup(query, outcome);
 }
 
 Task<void> look_up_afresh(Engine& engine, KeyedRequest& keyed) {
-    auto head = lookup_head(keyed.request);
-    const auto key = cache_key(keyed.request, head);
-    return send_lookup(engine, keyed, std::move(head), key);
+    const UserQuery query{engine, keyed};
+    const auto outcome = co_await ask_upstream(query);
+    if (outcome.found.is_refused) report_lookup(query, outcome);
 }
 
 }  // namespace oncegate::idempotency

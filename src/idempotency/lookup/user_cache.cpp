@@ -15,7 +15,9 @@ std::optional<LookedUpUser> UserCache::find(const base::Digest& key, base::Stead
 }
 
 void UserCache::insert(const base::Digest& key, const LookedUpUser& value, base::SteadyClock::time_point now) {
-    if (value.result == core::LookupResult::unavailable && find(key, now)) return;
+    if (value.result == core::LookupResult::unavailable) {
+        if (const auto known = find(key, now); known && !known->is_refused) return;
+    }
     const std::chrono::seconds lifetime(value.result == core::LookupResult::identified ? 60 : 5);
     Entries dropped;  // It is destroyed after the lock is released.
     const std::lock_guard lock(mutex_);

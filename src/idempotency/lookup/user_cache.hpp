@@ -13,6 +13,8 @@ namespace oncegate::idempotency {
 struct LookedUpUser {
     core::LookupResult result = core::LookupResult::unavailable;
     base::Digest user{};  ///< The result of core::read_user(), if the user is identified.
+    /// The service has refused the connection. This result is only for the requests that waited for that lookup.
+    bool is_refused = false;
 };
 
 /// Keeps a user for a minute, and a failure for five seconds. Thread-safe.
@@ -22,7 +24,7 @@ class UserCache {
     static constexpr std::size_t max_entries = 50'000;
 
     std::optional<LookedUpUser> find(const base::Digest& key, base::SteadyClock::time_point now) const;
-    /// A lookup without an answer does not replace a user, because it says nothing about the token.
+    /// A lookup without an answer replaces only a refusal, because it says nothing about the token.
     void insert(const base::Digest& key, const LookedUpUser& value, base::SteadyClock::time_point now);
 
  private:

@@ -114,9 +114,9 @@ http::RequestHead authorization_request(const RequestContext& request, std::stri
 
 /// Returns how long to wait for a service that is restarting. A request that a policy covers waits this long for its
 /// own upstream, which is often the same server. Any other request fails at once.
-codec::Timeout restart_wait(const RequestContext& request) {
+std::optional<codec::Timeout> restart_wait(const RequestContext& request) {
     const bool is_covered = std::ranges::contains(request.route.enforced_methods, request.head().method);
-    return is_covered ? request.upstream().timeouts.connect : codec::Timeout(0);
+    return is_covered ? std::optional(request.upstream().timeouts.connect) : std::nullopt;
 }
 
 Rejection service_failed(const RequestContext& request, const upstream::FetchError& error) {
@@ -144,7 +144,7 @@ Task<Result<void, Rejection>> authorize(RequestContext& request, std::string_vie
             co_return rejection(core::ProblemKind::bad_request, "The request has more than one Authorization header.");
         const codec::FetchLimits limits{rule->timeout, rule->timeout, 64U << 10};
         auto head = authorization_request(request, subrequest_target);
-        const auto wait = subrequest_target.empty() ? restart_wait(request) : codec::Timeout(0);
+        const auto wait = subrequest_target.empty() ? restart_wait(request) : std::nullopt;
         auto response =
             co_await subrequest(request, rule->upstream, std::move(head), limits, request.info.authorization, wait);
         if (!response) co_return service_failed(request, response.error());

@@ -2,6 +2,7 @@
 #include "core/credentials/identity_lookup.hpp"
 
 #include "core/credentials/binding.hpp"
+#include "core/credentials/claimed_caller.hpp"
 #include "core/credentials/verified_caller.hpp"
 #include "core/record/match.hpp"
 #include "support/catch.hpp"
@@ -68,6 +69,51 @@ TEST_CASE("only a string or an integer names a user, with all its digits") {
                              R"({"id":[1]})", R"({"id":1,"id":2})"})
         CHECK(user_in(body).has_error());
     CHECK(user_in(R"({"a":1})", {"/a", "/b"}).error().message == "json:/b is missing");
+}
+
+TEST_CASE("zero and negative integers name no user, in any value of the ID") {
+    for (const std::string id : {"0", "-0", "-2", "-99999999999999999999", R"("0")", R"("000")", R"("-2")",
+                                 R"("00000000-0000-0000-0000-000000000000")"}) {
+        CAPTURE(id);
+        const auto body = R"({"tenant":1,"id":)" + id + "}";
+        CHECK(user_in(body).error().message.contains("machine tokens"));
+        CHECK(user_in(body, {"/id", "/tenant"}).has_error());
+        CHECK(user_in(body, {"/tenant", "/id"}).has_error());
+        CHECK(identifier_at(base::JsonDocument::read(body).value(), "/id").has_value());  // For `authorize`.
+    }
+    for (const std::string id : {"10", R"("007")", R"("-NxYz2")", R"("0-1")", R"("0x0a")"})
+        CHECK(user_in(R"({"id":)" + id + "}").has_value());
+}
+
+TEST_CASE("credentials with a nonce may be single-use, and static ones are not") {
+    for (const auto* value : {R"(OAuth oauth_consumer_key="a", oauth_nonce="1")", R"(Hawk id="a", Nonce = "1")",
+                              R"(WECHATPAY2-SHA256-RSA2048 mchid="1",nonce_str="a")", "Digest username=a", "nonce=1",
+                              "hmac app:c2ln:1:1700000000", "amx app:c2lnbg==:1"}) {
+        CAPTURE(value);
+        CHECK(may_be_single_use(value));
+    }
+    for (const auto* value : {"Bearer a", "Bearer a:b:c", "Token a:b:c", "Basic YTpiOmM=", "ApiKey ann:SECRET",
+                              "Bearer nonce", R"(Token user="nonce", token="a")", ""}) {
+        CAPTURE(value);
+        CHECK_FALSE(may_be_single_use(value));
+    }
+}
+
+TEST_CASE("only a synchronous request whose key is free waits for a restart before its lookup") {
+    Policy policy;
+    Record record;
+    CHECK(waits_for_restart(policy, nullptr));
+    for (const auto state : {State::in_flight, State::unknown, State::completed, State::not_replayable}) {
+        record.state = state;
+        CHECK_FALSE(waits_for_restart(policy, &record));
+    }
+    record.state = State::tombstone;
+    policy.after_ttl = AfterTtl::execute;
+    CHECK(waits_for_restart(policy, &record));
+    policy.after_ttl = AfterTtl::reject;
+    CHECK_FALSE(waits_for_restart(policy, &record));
+    policy.delivery = Delivery::async;
+    CHECK_FALSE(waits_for_restart(policy, nullptr));
 }
 
 TEST_CASE("a new token receives the response only after a fresh lookup has named the record's user") {

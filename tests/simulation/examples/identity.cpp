@@ -212,7 +212,43 @@ void looked_up_users() {
         new_key({{500}}, is_random);
         send(token("old"), executed);
         retry(user(1), refused);
+
+        new_key({user(-2)}, is_random);  // All machine tokens have this ID.
+        send(token("old"), executed);
+        retry(user(-2), refused);
+
+        new_key({}, is_random);
+        send(with("Authorization: OAuth oauth_consumer_key=a, oauth_nonce=1"), executed);
+        send(with("Authorization: OAuth oauth_consumer_key=a, oauth_nonce=2"), refused);
+        check_received(1);
     }
+}
+
+void lookups_during_a_restart() {
+    const auto token = [](std::string_view name, Time timeout = 2h) {
+        return Request{.fields = fmt::format("Authorization: Bearer {}-{}", name, state().key), .timeout = timeout};
+    };
+    const auto stop_service = [](Time duration) {
+        wait(70s);  // The pooled connections and the cached users expire.
+        world().upstream.down_until = now() + duration;
+    };
+    begin({.policy = "credentials: { identity: { get: /user, id: 'json:/id' } }",
+           .upstream = "timeouts: { connect: 5s }"});
+    for (const bool is_random : {false, true}) {
+        new_key({user(1), {}, user(1), user(2)}, is_random);
+        stop_service(4s);
+        send(token("old"), executed);
+        send(token("new"), replayed);
+        send(token("other"), refused);
+        stop_service(4s);
+        send(token("old", 500ms), replayed);
+
+        new_key({user(1)}, is_random);
+        stop_service(8s);
+        send(token("old", 5500ms), "upstream-unreachable");
+        check_received(0);
+    }
+    wait(5s);
 }
 
 void users_with_equal_credentials() {
@@ -240,6 +276,7 @@ void run_identity_examples() {
     claimed_callers();
     verified_callers();
     looked_up_users();
+    lookups_during_a_restart();
     users_with_equal_credentials();
     compared_values();
     signed_events();

@@ -167,8 +167,8 @@ class RestartingService(RecordsCase):
         self.upstream(port=self.app.port)
         self.assertEqual(proxy.post("k").status, 201)
 
-    def test_request_is_repeated_twice_if_the_service_closes_new_connections(self):
+    def test_request_is_repeated_once_if_the_service_closes_new_connections(self):
         proxy = self.start("1h")
         self.app.respond_with(CLOSE)
         self.assert_problem(proxy.post("k"), "upstream-unreachable")
-        self.assertEqual([request.target for request in self.app.requests], ["/check"] * 3)
+        self.assertEqual([request.target for request in self.app.requests], ["/check"] * 2)

@@ -28,6 +28,7 @@ PASSWORD = "correct-horse-1"
 ISSUES = "/api/v1/repos/alice/shop/issues"
 LOOKUPS = "oncegate_identity_lookups_total"
 START_SECONDS = 180
+WORKFLOW = b"on: push\njobs: { test: { runs-on: test, steps: [{ run: 'true' }] } }\n"
 SETTINGS = """WORK_PATH = {home}
 [server]
 HTTP_ADDR = 127.0.0.1
@@ -104,6 +105,27 @@ class Gitea:
 
     def revoke(self, user, token_id):
         self.call("DELETE", f"/api/v1/users/{user}/tokens/{token_id}", user)
+
+    def job_token(self, user, repository):
+        """Creates a private repository with a workflow, takes its job as a runner, and returns the job's header."""
+        path = f"/api/v1/repos/{user}/{repository}"
+        self.call("POST", "/api/v1/user/repos", user, {"name": repository, "private": True, "auto_init": True})
+        registration = self.call("POST", f"{path}/actions/runners/registration-token", user)["token"]
+
+        def as_runner(procedure, fields, **message):
+            with Connection(self.port) as connection:
+                response = connection.request("POST", f"/api/actions/runner.v1.RunnerService/{procedure}",
+                                              [*fields, ("Content-Type", "application/json")],
+                                              json.dumps(message).encode())
+            assert response.status == 200, response
+            return response.json()
+
+        runner = as_runner("Register", [], name="test", token=registration, labels=["test"])["runner"]
+        self.call("POST", f"{path}/contents/.gitea/workflows/test.yaml", user,
+                  {"content": base64.b64encode(WORKFLOW).decode()})
+        fields = [("X-Runner-Uuid", runner["uuid"]), ("X-Runner-Token", runner["token"])]
+        task = wait_until(lambda: as_runner("FetchTask", fields).get("task"), "the job starts", START_SECONDS, 0.2)
+        return bearer(task["context"]["token"])
 
     def issues(self):
         """Returns the title and the author of each issue."""
@@ -185,6 +207,22 @@ class IdentityLookup(OnPostgres, SystemCase):
         results += [create(second, "before", tokens[0]), create(second, "during", tokens[1])]
         self.gitea.start()
         return [*results, create(second, "during", tokens[1]), create(first, "during", tokens[1])]
+
+    def test_job_receives_no_response_of_another_repository(self):
+        own, other = self.gitea.job_token("alice", "private"), self.gitea.job_token("bob", "other")
+        target, body = "/api/v1/repos/alice/private/issues", b'{"title":"secret"}'
+        with Connection(self.gitea.port) as connection:
+            self.assertEqual([connection.request("GET", "/api/v1/user", job).json()["id"] for job in (own, other)],
+                             [-2, -2])
+            self.assertIn(connection.request("GET", target, other).status, (403, 404))
+        first, second = self.start_instances(credentials={"identity": {"get": "/api/v1/user", "id": "json:/id"}})
+        for key in ("issue-17", str(uuid.uuid4())):
+            created = first.post(key, body, target, own)
+            self.assertEqual(created.status, 201)
+            self.assert_problem(second.post(key, body, target, other), MISMATCH)
+            self.assert_replay_of(created, second.post(key, body, target, own))
+        self.assertEqual(len(self.gitea.call("GET", target, "alice")), 2)
+        first.assert_logged("machine tokens")
 
     def test_lost_responses_and_new_tokens(self):
         proxies = self.start_instances(credentials={"identity": {"get": "/api/v1/user", "id": "json:/id"}})

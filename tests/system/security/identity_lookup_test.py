@@ -23,6 +23,7 @@ from tests.system.security.verified_caller_test import WAIT, VerifiedCase
 
 LOOKUP = {"get": "/me", "id": "json:/id"}
 LOOKUPS = "oncegate_identity_lookups_total"
+CONFLICTS = "oncegate_token_conflicts_total"
 CHALLENGE = 'Bearer realm="shop"'
 REVOKED = response_bytes(401, b"", [("WWW-Authenticate", CHALLENGE)])
 
@@ -112,6 +113,18 @@ class LookupCase(ScriptedService, TokenCase):
         first = clients.submit(pay, proxy, "alice-1", key)
         wait_until(lambda: not self.next_payments, "the first attempt arrives")
         return first, gate
+
+    def assert_unverified(self, proxy, key):
+        """Asserts that the record of `key` has no user, so that a new token neither executes nor reads the response."""
+        for token in (f"alice-{uuid.uuid4()}", f"bob-{uuid.uuid4()}"):
+            self.assert_problem(pay(proxy, token, key), MISMATCH)
+        self.assertEqual(self.app.hits(key), 1)
+
+    def assert_verified(self, proxy, key, first):
+        """Asserts that a new token of Alice receives `first` again, and that Bob does not."""
+        self.assert_replay_of(first, pay(proxy, f"alice-{uuid.uuid4()}", key))
+        self.assert_problem(pay(proxy, f"bob-{uuid.uuid4()}", key), MISMATCH)
+        self.assertEqual(self.app.hits(key), 1)
 
 
 @on_both_stores
@@ -221,6 +234,36 @@ class Request(LookupCase):
             proxy.post(str(uuid.uuid4()), fields=[("Authorization", value) for value in values])
         self.assertEqual(self.lookups(), [])
 
+    @repeated_after_timeout
+    def test_signature_with_a_nonce_has_no_lookup(self):
+        proxy = self.start()
+        for form in ('OAuth oauth_consumer_key="shop", oauth_nonce="{}"', "hmac shop:c2ln:{}:1700000000"):
+            for key in (f"order-{form[:4]}", str(uuid.uuid4())):
+                first, retry = (proxy.post(key, fields=[("Authorization", form.format(nonce))]) for nonce in "12")
+                self.assertEqual(first.status, 201)
+                self.assert_problem(retry, MISMATCH)
+        self.assertEqual((self.lookups(), len(self.payments())), ([], 4))
+
+        self.answers = {"ann:old": user(id="ann"), "ann:new": user(id="ann"), "ann:wrong": REVOKED}
+        first, retry, refused = (proxy.post("static", fields=[("Authorization", f"ApiKey {token}")])
+                                 for token in self.answers)
+        self.assert_replay_of(first, retry)
+        self.assert_problem(refused, "unauthorized")
+
+    @repeated_after_timeout
+    def test_headers_that_the_service_requires(self):
+        for name, value, status in (("Accept", "application/json; version=2", 406), ("apikey", "public", 401)):
+            def serve(request, name=name, value=value, status=status):
+                return self.serve(request) if request.all(name) == [value] else response_bytes(status)
+
+            self.app.respond_with(serve)
+            config = self.settings()
+            config["routes"][0]["headers"] = {"request": {"set": {name: value}}}
+            proxy = self.proxy(config)
+            for key in (f"order-{name}", str(uuid.uuid4())):
+                self.assert_verified(proxy, key, pay(proxy, "alice-1", key))
+            self.use_new_store()
+
     def test_route_that_replaces_or_removes_the_token_is_refused(self):
         for edit in ({"set": {"Authorization": "Bearer shared"}}, {"remove": ["authorization"]}):
             config = self.settings()
@@ -284,6 +327,39 @@ class FailedLookups(LookupCase):
             self.assert_metric(proxy, len(answers), LOOKUPS, result=result)
         self.assertEqual({lookup.target for lookup in self.lookups()}, {"/me"})
         self.assertNotIn("alice-", proxy.assert_logged("GET /me named no user, because the status is 403"))
+
+    @repeated_after_timeout
+    def test_machine_tokens_with_one_id_share_no_response(self):
+        proxy = self.start(identity={"get": "/me", "id": ["json:/tenant", "json:/id"]})
+        shared = [user(tenant=1, id=value) for value in (-2, 0, "-2", "0", str(uuid.UUID(int=0)))]
+        for number, answer in enumerate([*shared, user(tenant=0, id=7)]):
+            for key in (f"order-{number}", str(uuid.uuid4())):
+                with self.subTest(answer=answer, key=key):
+                    self.answers = {f"job-{key}": answer, f"other-{key}": answer}
+                    first = pay(proxy, f"job-{key}", key)
+                    self.assert_problem(pay(proxy, f"other-{key}", key), MISMATCH)
+                    self.assert_replay_of(first, pay(proxy, f"job-{key}", key))
+                    self.assertEqual(self.app.hits(key), 1)
+        proxy.assert_logged("json:/id is zero or negative, and machine tokens often share such an ID")
+
+    @repeated_after_timeout
+    def test_mistyped_path_is_counted_and_named(self):
+        signer = HmacSigner(self.directory)
+        self.app.respond_with(lambda request: response_bytes(404) if request.method == "GET" else self.serve(request))
+        # A JWT without a subject would otherwise lead to the advice to change the scope.
+        for tokens in (["alice-1", "alice-2"], [signer.token(jti=number) for number in "12"]):
+            for key in ("order-17", str(uuid.uuid4())):
+                with self.subTest(token=tokens[0], key=key):
+                    self.use_new_store()
+                    proxy = self.start(identity={"get": "/mee", "id": "json:/id"})
+                    self.assertEqual([pay(proxy, token, key).summary() for token in tokens],
+                                     [(201, None), (409, MISMATCH)])
+                    self.assert_metric(proxy, 1, CONFLICTS, route="pay")
+                    log = proxy.assert_logged("the identity lookup GET /mee named no user for the first request")
+                    self.assertNotRegex(log, "verified scope|static_token")
+        # Another request with the key is a collision, which no lookup could have prevented.
+        self.assert_problem(pay(proxy, tokens[1], key, b"{}"), MISMATCH)
+        self.assertEqual(proxy.metric(CONFLICTS, route="pay"), 1)
 
     @repeated_after_timeout
     def test_new_token_is_checked_afresh_and_the_own_token_is_never_refused(self):
@@ -394,7 +470,60 @@ class Comparison(LookupCase):
         self.assert_replay_of(first, pay(proxy, "alice-2", key))
 
 
+@pytest.mark.needs(modules=["oauthlib"])
+class OAuth1(LookupCase):
+    def test_every_signed_write_is_accepted_once(self):
+        from oauthlib import oauth1
+
+        class Validator(oauth1.RequestValidator):
+            enforce_ssl = False
+            nonce_length = (1, 64)
+            nonces = collections.Counter()
+
+            def validate_client_key(self, client_key, request):
+                return True
+
+            def get_client_secret(self, client_key, request):
+                return "secret"
+
+            def validate_timestamp_and_nonce(self, client_key, timestamp, nonce, request, **tokens):
+                self.nonces[nonce] += 1
+                return self.nonces[nonce] == 1
+
+        def serve(request):
+            is_valid, _ = oauth1.SignatureOnlyEndpoint(Validator()).validate_request(
+                f"http://{request.get('Host')}{request.target}", request.method,
+                headers={"Authorization": request.get("Authorization")})
+            return self.serve(request) if is_valid else REVOKED
+
+        def signed(consumer, key):
+            _, fields, _ = oauth1.Client(consumer * 20, "secret").sign("http://shop.example/pay", "POST")
+            return request_bytes("POST", "/pay", [("Idempotency-Key", key), *fields.items()], BODY, "shop.example")
+
+        self.app.respond_with(serve)
+        with self.start().connect() as connection:
+            def send(request):
+                connection.send(request)
+                return connection.receive()
+
+            for key in ("order-17", str(uuid.uuid4())):
+                request = signed("a", key)
+                first = send(request)
+                self.assertEqual(first.status, 201)
+                self.assert_replay_of(first, send(request))
+                self.assert_problem(send(signed("a", key)), MISMATCH)
+                self.assertEqual(self.app.hits(key), 1)
+                self.assertNotEqual(send(signed("b", key)).body, first.body)
+        self.assertEqual(self.lookups(), [])
+
+
 class ListForm(VerifiedCase):
+    def test_authorize_accepts_the_id_zero(self):
+        self.service.respond_with(lambda request: user(sub=0 if "alice" in request.get("Authorization") else -2))
+        proxy = self.start()
+        self.assert_replay_of(pay(proxy, "alice-1"), pay(proxy, "alice-2"))
+        self.assert_problem(pay(proxy, "bob-1"), MISMATCH)
+
     def test_users_with_equal_compared_credentials_share_no_replay(self):
         self.service.respond_with(lambda request: user(sub=request.get("Cookie").partition("-")[0]))
         proxy = self.start(credentials={"ignore": ["cookie:session"]})

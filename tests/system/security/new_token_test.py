@@ -112,7 +112,7 @@ class Rule:
         self.assertEqual(len(texts), 1)
         self.assertEqual(refused.json()["retry_before"], blocked.json()["retry_before"])
         self.assertEqual(refused.get("Idempotency-Reference"), blocked.get("Idempotency-Reference"))
-        self.assert_metric(proxy, 1, "oncegate_token_conflicts_total", route="pay")
+        self.assert_metric(proxy, 2, "oncegate_token_conflicts_total", route="pay")  # One for each form of key.
         proxy.assert_logged("set credentials.identity to static_token")
 
     def test_concurrent_tokens_execute_once(self):
