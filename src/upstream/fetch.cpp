@@ -25,8 +25,8 @@ Task<Result<codec::BufferedResponse, FetchError>> fetch(Pool& pool, http::Reques
     bool is_repetition = false;
     for (int unsent_streams = 0;;) {
         // The request itself may make the server close a connection, so its repetition uses none that others need.
-        auto connection = co_await (is_repetition ? pool.acquire(Reuse::single_use, Purpose::isolated)
-                                                  : pool.acquire(Reuse::any, purpose));
+        const auto reuse = is_repetition ? Reuse::single_use : Reuse::any;
+        auto connection = co_await pool.acquire(reuse, is_repetition ? Purpose::isolated : purpose);
         if (!connection) {
             const bool retry = co_await restart.back_off_after(pool, connection.error());
             if (retry) continue;

@@ -5,7 +5,6 @@
 #include "base/text/ascii.hpp"
 #include "core/credentials/names.hpp"
 #include "core/credentials/verified_caller.hpp"
-#include "core/record/decide.hpp"
 #include "http/content_coding.hpp"
 
 namespace oncegate::core {
@@ -26,7 +25,8 @@ LookupResult classify_failed_lookup(std::optional<int> status) {
 }
 
 bool waits_for_restart(const Policy& policy, const Record* record) {
-    return policy.delivery != Delivery::async && (record == nullptr || !occupies_key(policy, *record));
+    if (policy.delivery == Delivery::async) return false;
+    return record == nullptr || (record->state == State::tombstone && policy.after_ttl == AfterTtl::execute);
 }
 
 bool is_sent_in_lookup(const Policy& policy, std::string_view name) {

@@ -94,7 +94,8 @@ Task<bool> may_wait_for_restart(const UserQuery& query) {
     const auto& policy = *request.route.policy;
     auto& store = query.engine.store;
     if (!core::waits_for_restart(policy, store.peek(identity.id).get())) co_return false;
-    for (const auto& id : {std::optional(identity.id), identity.exposed_id}) {
+    const std::array ids{std::optional(identity.id), identity.exposed_id};
+    for (const auto& id : ids) {
         if (!id) continue;
         const auto found = co_await lookup(request, store, *id);
         if (!found || !core::waits_for_restart(policy, *found ? &**found : nullptr)) co_return false;
@@ -114,7 +115,10 @@ Task<LookupOutcome> ask_after_restart(const UserQuery& query, LookupOutcome outc
                request.worker_config.lookup_pool(request.route.upstream).is_unreachable(limit);
     };
     const auto start = base::SteadyClock::now();
-    for (upstream::RestartWait restart(limit); !is_long_outage() && co_await restart.back_off();) {
+    upstream::RestartWait restart(limit);
+    while (!is_long_outage()) {
+        const bool has_waited = co_await restart.back_off();
+        if (!has_waited) break;
         request.restart_waited = std::min(limit, std::chrono::ceil<codec::Timeout>(base::SteadyClock::now() - start));
         if (adopt_cached(query)) co_return LookupOutcome();
         outcome = co_await ask_or_follow(query);
@@ -141,8 +145,9 @@ Task<void> look_up_user(Engine& engine, KeyedRequest& keyed) {
     // A client can remove its token from the forwarded request by listing it in Connection.
     if (!query.head.fields.contains("Authorization") || adopt_cached(query)) co_return;
     auto outcome = co_await ask_or_follow(query);
-    if (outcome.found.is_refused && co_await may_wait_for_restart(query))
-        outcome = co_await ask_after_restart(query, std::move(outcome));
+    if (!outcome.found.is_refused) co_return;
+    const bool may_wait = co_await may_wait_for_restart(query);
+    if (may_wait) outcome = co_await ask_after_restart(query, std::move(outcome));
     if (outcome.found.is_refused) report_lookup(query, outcome);
 }
 

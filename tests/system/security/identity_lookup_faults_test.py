@@ -14,7 +14,7 @@ from tests.harness.proxy import is_sanitized_build
 from tests.harness.time_limits import assert_time_limit
 from tests.harness.tokens import bearer
 from tests.harness.waiting import DEFAULT_TIMEOUT, let_time_pass, wait_until
-from tests.system.security.identity_lookup_test import LOOKUP, LOOKUPS, LookupCase, disconnect, repeated_after_timeout, user
+from tests.system.security.identity_lookup_test import LOOKUPS, LookupCase, disconnect, repeated_after_timeout, user
 from tests.system.security.new_token_test import ASYNC, BODY, MISMATCH, pay
 
 
@@ -269,7 +269,7 @@ class ClosedConnections(FaultCase):
     def test_authorize(self):
         config = self.settings(identity=None)
         config["server"]["threads"] = 1
-        config["routes"][0]["authorize"] = {"url": f"http://127.0.0.1:{self.app.port}{LOOKUP['get']}"}
+        config["routes"][0]["authorize"] = {"url": f"http://127.0.0.1:{self.app.port}/me"}
         self.assert_problem(self.check_one_repetition(self.proxy(config), 10), "upstream-unreachable")
         self.assertNotIn("order-17", [payment.key for payment in self.payments()])
 
