@@ -168,7 +168,7 @@ install_dependencies() {
     if [ "$tier" = default ]; then return 0; fi
 
     install_missing clang-22 clang-tidy-22 lld-22 libclang-rt-22-dev nghttp2-client shellcheck python3-uvicorn \
-        python3-flask libhttp-parser-dev python3-django-cors-headers python3-psycopg2
+        python3-flask libhttp-parser-dev python3-django-cors-headers python3-psycopg2 python3-oauthlib
     install_wrk
     install_programs nginx:nginx-light pgbouncer:pgbouncer prometheus:prometheus haproxy:haproxy \
         varnishd:varnish go:golang-go git:git
