@@ -72,6 +72,19 @@ bool check_store(const std::string& file, const config::Config& next, telemetry:
     return true;
 }
 
+/// Calls check_store() for the configured store, or for those that a relative path selects in another directory.
+bool check_stores(const std::string& file, config::Config next, telemetry::Metrics& metrics) {
+    if (const auto located = check_store_location(next.store.url, file); !located)
+        std::cout << file << ": notice: `serve` would not start here: " << located.error().message << '\n';
+    const auto others = find_other_stores(next.store.url, file);
+    if (others.empty()) return check_store(file, next, metrics);
+    return std::ranges::all_of(others, [&](const OtherStore& other) {
+        next.store.url = "sqlite:" + other.path;
+        std::cout << file << ": notice: reading the store " << other.path << std::endl;
+        return check_store(file, next, metrics);
+    });
+}
+
 }  // namespace
 
 ExitCode fail(ExitCode code, std::string_view message) {
@@ -96,9 +109,7 @@ int run_check(const std::string& file) {
         std::cerr << file << ": " << snapshot.error().message << '\n';
         return exit_bad_input;
     }
-    if (const auto located = check_store_location(config->store.url, file); !located)
-        std::cout << file << ": notice: `serve` would not start here: " << located.error().message << '\n';
-    if (!config->store.is_none() && !check_store(file, *config, metrics)) return exit_bad_input;
+    if (!config->store.is_none() && !check_stores(file, *config, metrics)) return exit_bad_input;
     std::cout << file << ": configuration is valid\n";
     return exit_ok;
 }
