@@ -4,16 +4,13 @@
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <boost/algorithm/string/replace.hpp>
-#include <cerrno>
 #include <cstdlib>
 #include <filesystem>
-#include <functional>
 #include <iostream>
 #include <optional>
 #include <set>
@@ -22,14 +19,15 @@
 #include <system_error>
 #include <utility>
 
-#include "base/cidr.hpp"
-#include "base/crypto/hash.hpp"
 #include "base/endpoint.hpp"
 #include "base/text/ascii.hpp"
+#include "base/text/encoding.hpp"
 #include "base/text/fold.hpp"
 #include "cli/admin_client.hpp"
 #include "cli/commands.hpp"
+#include "cli/listener_history.hpp"
 #include "cli/serve.hpp"
+#include "cli/store_names.hpp"
 #include "config/addresses.hpp"
 #include "config/yaml/document.hpp"
 #include "core/key/syntax.hpp"
@@ -39,40 +37,6 @@
 namespace oncegate::cli {
 
 namespace {
-
-bool is_name_character(char c) { return (c >= 'a' && c <= 'z') || base::is_digit(c) || c == '-'; }
-
-/// Returns the PostgreSQL schema of `name`, or nullopt if the name is invalid. Distinct names have distinct schemas.
-std::optional<std::string> schema_of_name(std::string_view name) {
-    auto schema = fmt::format("oncegate_{}", name);
-    // PostgreSQL would truncate a longer identifier.
-    if (name.empty() || schema.size() > 63 || !std::ranges::all_of(name, is_name_character)) return std::nullopt;
-    std::ranges::replace(schema, '-', '_');
-    return schema;
-}
-
-/// Returns a valid name that depends only on the address and port of `server`. All spellings of the local host agree.
-std::string default_name(const base::Endpoint& server) {
-    auto host = base::canonical_address(server.host).value_or(base::to_lower(server.host));
-    if (host == "127.0.0.1" || host == "::1" || host == "0.0.0.0" || host == "::") host = "localhost";
-    auto address = server.unix_path.empty()
-                       ? fmt::format("{}:{}", host, server.port)
-                       : "unix" + std::filesystem::path(server.unix_path).lexically_normal().string();
-    base::Sha256 hash;
-    hash.update(address);
-    std::ranges::replace_if(address, std::not_fn(is_name_character), '-');
-    return fmt::format("{:.37}-{:.16}", address, base::to_hex(hash.finish()));
-}
-
-/// Returns the directory `oncegate` in the user's state directory (XDG Base Directory Specification), or an empty path
-/// if the environment does not name one.
-std::filesystem::path state_directory() {
-    for (const auto& [variable, rest] : {std::pair{"XDG_STATE_HOME", "oncegate"}, {"HOME", ".local/state/oncegate"}}) {
-        const char* value = std::getenv(variable);
-        if (value != nullptr && *value == '/') return std::filesystem::path(value) / rest;
-    }
-    return {};
-}
 
 /// Removes the password and other secrets from a PostgreSQL URL. Returns nullopt if it is unclear where they end.
 std::optional<std::string> without_secrets(std::string_view url) {
@@ -267,20 +231,8 @@ class ProxyDocument {
         return std::move(loaded.config);
     }
 
-    /// Creates the directory of the default SQLite file.
-    Result<void, Error> create_state_directory() const {
-        std::filesystem::path prefix;
-        for (const auto& part : state_directory_) {
-            prefix /= part;
-            if (::mkdir(prefix.c_str(), 0700) == 0 || errno == EEXIST) continue;
-            const int error = errno;
-            const auto owner = fmt::format("make user ID {} the owner of its parent, or ", ::geteuid());
-            return Error{fmt::format("cannot create the directory {}: {}; {}set XDG_STATE_HOME or {}", prefix.string(),
-                                     std::generic_category().message(error), error == EACCES ? owner : "",
-                                     store_flag.text())};
-        }
-        return {};
-    }
+    /// Returns the SQLite file, if it is in the state directory, and an empty path otherwise.
+    const std::filesystem::path& state_file() const { return state_file_; }
 
     /// Writes a configuration file that selects the same store from any directory and contains no database password.
     void print(std::ostream& out) {
@@ -430,16 +382,10 @@ class ProxyDocument {
             // The container image sets this variable, so that its store does not depend on --to.
             std::filesystem::path file = config::process_environment()("ONCEGATE_DB").value_or("");
             if (file.empty() || options.name) {
-                state_directory_ = state_directory();
-                if (state_directory_.empty())
+                const auto directory = state_directory();
+                if (directory.empty())
                     return Error{"neither XDG_STATE_HOME nor HOME is an absolute path; set " + store_flag.text()};
-                file = state_directory_ / (options.name.value_or(default_name(server)) + ".db");
-                std::error_code error;
-                if (!options.name && !exists(file, error) && !is_empty(state_directory_, error) && !error) {
-                    std::cerr << "oncegate: warning: this --to has no records yet. If the service has moved, retries "
-                                 "execute again unless you set --name to the name, without .db, of its file in "
-                              << state_directory_.string() << '\n';
-                }
+                file = state_file_ = directory / (options.name.value_or(default_name(server)) + ".db");
             }
             set_text(store_flag.setting, "sqlite:" + file.string());
         }
@@ -457,8 +403,8 @@ class ProxyDocument {
     }
 
     config::Document document_;
-    std::vector<std::string> set_paths_;     ///< The paths of --set. The origin of a value is its index plus one.
-    std::filesystem::path state_directory_;  ///< Empty unless it holds the store.
+    std::vector<std::string> set_paths_;  ///< The paths of --set. The origin of a value is its index plus one.
+    std::filesystem::path state_file_;
 };
 
 std::string describe_proxy_failure(const server::StartupError& error) {
@@ -476,19 +422,53 @@ std::string describe_proxy_failure(const server::StartupError& error) {
     return message;
 }
 
-int run_proxy(const ProxyOptions& options) {
+/// Returns a command line with the options of `command`, including those from the environment. Of the values of --set,
+/// it has only those of policies and timeouts, because others can be secrets.
+std::string command_line(const CLI::App& command) {
+    std::string line = "oncegate proxy";
+    for (const auto* option : command.get_options()) {
+        const auto name = option->get_name();
+        if (option->get_expected() == 0) {
+            if (option->count() > 0 && option->as<bool>()) line += ' ' + name;
+            continue;
+        }
+        for (auto value : option->results()) {
+            const auto path = value.substr(0, value.find('='));
+            const bool is_public = path.contains(".idempotency.") || path.contains(".timeouts.");
+            if (name == "--set" && !is_public) value = path + "=YOUR_VALUE";
+            const bool is_plain = std::ranges::all_of(value, [](char c) {
+                return base::is_alpha(c) || base::is_digit(c) || std::string_view("-_.:/=").contains(c);
+            });
+            line += fmt::format(" {} {}", name, is_plain ? value : base::shell_quoted(value));
+        }
+    }
+    return line;
+}
+
+int run_proxy(const ProxyOptions& options, const CLI::App& command) {
     ProxyDocument document;
     if (const auto built = document.build(options); !built) return fail(exit_bad_input, built.error().message);
-    if (const auto created = document.create_state_directory(); !created) {
+    std::vector<std::string> errors;
+    const auto config = document.load(errors).value();
+    const auto& file = document.state_file();
+    const auto remedy = "set XDG_STATE_HOME or " + store_flag.text();
+    if (const auto created = create_private_directory(file.parent_path(), remedy); !created) {
         std::cerr << "oncegate: " << created.error().message << '\n';
         if (!options.print_config) return exit_runtime_error;
     }
-    if (!options.print_config)
-        return run_server(
-            {"oncegate", [&](auto& messages) { return document.load(messages); }, describe_proxy_failure});
-    std::vector<std::string> errors;
-    for (const auto& warning : routing::warnings(document.load(errors).value()))
-        std::cerr << "oncegate: warning: " << warning << '\n';
+    const ListenerHistory history(file, config.server.listeners.at(0).bind, options.outgoing);
+    if (!file.empty() && !options.name) {
+        if (const auto checked = history.check(command_line(command)); !checked)
+            return fail(exit_bad_input, checked.error().message);
+        warn_about_new_store(file);
+    }
+    if (!options.print_config) {
+        return run_server({.name = "oncegate",
+                           .load = [&](auto& messages) { return document.load(messages); },
+                           .describe_failure = describe_proxy_failure,
+                           .on_listening = [&] { history.save(); }});
+    }
+    for (const auto& warning : routing::warnings(config)) std::cerr << "oncegate: warning: " << warning << '\n';
     document.print(std::cout);
     return exit_ok;
 }
@@ -593,7 +573,7 @@ void add_proxy_command(CLI::App& program, int& exit_code) {
             if (!*value && (command->count(flag.name) > 0 || std::getenv(flag.variable) != nullptr)) value->emplace();
         }
         add_environment_settings(*options);
-        exit_code = run_proxy(*options);
+        exit_code = run_proxy(*options, *command);
     });
 }
 

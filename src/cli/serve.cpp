@@ -42,6 +42,7 @@ int run_server(const ConfigSource& source) {
                 throw server::UnusableFile(located.error().message);
         }
         server::Server server(source.load, std::move(*config), source.file);
+        if (source.on_listening) source.on_listening();
         return server.run() ? exit_ok : exit_runtime_error;
     } catch (const server::WaitInterrupted&) {
         return exit_ok;

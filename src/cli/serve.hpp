@@ -13,7 +13,8 @@ struct ConfigSource {
     std::string name;  ///< The prefix for errors about the certificate and key files of the configuration.
     server::ConfigLoader load;
     std::function<std::string(const server::StartupError&)> describe_failure;
-    std::string file{};  ///< The absolute path of the configuration file, if there is one.
+    std::string file{};                    ///< The absolute path of the configuration file, if there is one.
+    std::function<void()> on_listening{};  ///< If set, it is called after binding, and before the first request.
 };
 
 /// Runs the proxy and returns the exit code: 0 after a graceful shutdown, 1 for an invalid configuration, 2 for a
