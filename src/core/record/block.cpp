@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "core/key/randomness.hpp"
+#include "core/response/server_error.hpp"
 
 namespace oncegate::core {
 
@@ -26,6 +27,14 @@ bool extends_block(std::string_view key, std::span<const Record> records, millis
         return record.state != State::in_flight && !record.awaits_delivery && record.now_ms != 0 &&
                record.expires_ms - record.now_ms - max_age.count() <= record.ttl_ms - record.ttl_ms / 10;
     });
+}
+
+bool replay_extends_block(std::string_view key, const Record& record) {
+    const auto& response = record.response;
+    // Express relays the 429 of another API as an uncaught exception, which is recorded.
+    const bool is_retried =
+        response && (response->status == 408 || response->status == 429 || is_server_error(*response));
+    return is_retried && has_random_part(key);
 }
 
 milliseconds longest_retry_after(const Record& record) {

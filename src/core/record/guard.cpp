@@ -63,9 +63,20 @@ GuardId make_guard_id(const CredentialSource& source, const std::vector<ScopeVal
     return hash.finish();
 }
 
-bool keeps_guard(const Policy& policy, const GuardId& guard, const Record& holder, const http::RequestHead& request) {
+bool keeps_guard(const Policy& policy, const GuardId& guard, const Record& holder) {
     // The holder's key may have been released and used again for another request.
-    return holder.guard == guard && occupies_key(policy, holder) && !corrects_slashes(policy, holder, request);
+    return holder.guard == guard && occupies_key(policy, holder);
+}
+
+std::shared_ptr<const StoredResponse> copied_redirect(const Policy& policy, const Record& holder,
+                                                      const http::RequestHead& request) {
+    // Unless the new record has the path in its fingerprint, the request for the Location would receive the copy again.
+    if (policy.fingerprint.off || !has_kind(policy.fingerprint.include, FingerprintPart::Kind::path)) return nullptr;
+    return corrects_slashes(policy, holder, request) ? location_only(*holder.response) : nullptr;
+}
+
+bool consults_holder(const Fingerprint& fingerprint, const Record& own) {
+    return differs_in_target(own.fingerprint, fingerprint);
 }
 
 bool may_be_undone(const Policy& policy, const Record& record) {

@@ -24,8 +24,18 @@ GuardId make_guard_id(const CredentialSource& source, const std::vector<ScopeVal
 /// Returns true if an attempt of a record that has a guard must take it.
 bool uses_guards(const Policy& policy);
 
-/// Returns true if `holder`, the record that `guard` names, prevents `request` from taking that guard.
-bool keeps_guard(const Policy& policy, const GuardId& guard, const Record& holder, const http::RequestHead& request);
+/// Returns true if `holder`, the record that `guard` names, prevents other records from taking that guard.
+bool keeps_guard(const Policy& policy, const GuardId& guard, const Record& holder);
+
+/// Returns the response with which `request` completes its own claim if `holder` keeps its guard, or null if it must
+/// undo the claim. A redirect that corrects slashes is copied without its cookies and body, so that the client can
+/// continue at the Location. The request is not forwarded, because the service may by now execute it at either path.
+std::shared_ptr<const StoredResponse> copied_redirect(const Policy& policy, const Record& holder,
+                                                      const http::RequestHead& request);
+
+/// Returns true if a request with `fingerprint` must be compared with the holder of its guard before `own`, the record
+/// with its ID, refuses it. `own` may be the request for the Location of a redirect that another token has received.
+bool consults_holder(const Fingerprint& fingerprint, const Record& own);
 
 /// Returns true if `record` may still be deleted because another record holds its guard. Its message must then not be
 /// acknowledged until the guard is known to name `record`.

@@ -27,6 +27,7 @@ class Matcher {
 
     Match match_other(const RecordPtr& record) const {
         if (record->state == State::tombstone) return Mismatch{ProblemKind::key_expired};
+        if (corrects_slashes(policy_, *record, request_.source.head)) return grant_location(*record);
         auto match = compare(record);
         if (is_finished(*record) || !std::holds_alternative<OwnRecord>(match)) return match;
         if (has_verified_caller(*record)) return ContinueAt{record->id};
@@ -48,9 +49,14 @@ class Matcher {
         auto match = compare(redirect, related_.at(next_id).get());
         if (std::holds_alternative<OwnRecord>(match) || !corrects_slashes(policy_, *redirect, request_.source.head))
             return match;
-        // The target may have refused the old token. Its own record decides what this request may do there.
-        auto reduced = std::make_shared<Record>(*redirect);
-        reduced->response = location_only(*redirect->response);
+        return grant_location(*redirect);
+    }
+
+    /// Grants any caller the Location of a redirect that corrects slashes. The target may have refused the old token,
+    /// and its own record decides what this request may do there.
+    static Match grant_location(const Record& redirect) {
+        auto reduced = std::make_shared<Record>(redirect);
+        reduced->response = location_only(*redirect.response);
         return OwnRecord(std::move(reduced));
     }
 

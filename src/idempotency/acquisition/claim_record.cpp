@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "core/record/guard.hpp"
 #include "core/record/places.hpp"
 #include "idempotency/acquisition/steps.hpp"
 #include "idempotency/conflict/guard.hpp"
@@ -50,9 +51,24 @@ Task<Step> check_exposed_key(Progress& progress) {
     co_return co_await act_on_other(progress, share(std::move(*found)));
 }
 
-/// Undoes a claim whose guard is held by `holder` or could not be taken. `store_down: pass` does not apply, because the
+/// Completes a claim with a result of core::copied_redirect(). The next step replays it.
+Task<Step> record_copy(Progress& progress, const Claim& claim, std::shared_ptr<const core::StoredResponse> redirect) {
+    const auto bytes = stored_record_bytes + with_page_overhead(response_storage_bytes(*redirect));
+    const Ending completion = Completion{std::move(redirect)};
+    if (!co_await end_claim(progress.request, claim, completion)) {
+        progress.engine.finalizer.abandon(claim);
+        co_return progress.store_unavailable();
+    }
+    progress.engine.shared.storage.add(progress.request.client.account().client(), bytes, progress.policy.ttl);
+    co_return DecideAgain();
+}
+
+/// Ends a claim whose guard is held by `holder` or could not be taken. `store_down: pass` does not apply, because the
 /// request may be a retry.
 Task<Step> withdraw(Progress& progress, const Claim& claim, store::StoreResult<RecordPtr> holder) {
+    progress.has_seen_record = true;
+    auto redirect = holder ? core::copied_redirect(progress.policy, **holder, progress.request.head()) : nullptr;
+    if (redirect) co_return co_await record_copy(progress, claim, std::move(redirect));
     const bool is_undone = co_await claim.undo();
     if (!is_undone) progress.engine.finalizer.abandon(claim);
     if (!holder) co_return progress.store_unavailable();

@@ -1,6 +1,8 @@
 // Compares a request with an existing record, and replays or refuses it.
 
 #include "core/credentials/binding.hpp"
+#include "core/record/block.hpp"
+#include "core/record/guard.hpp"
 #include "idempotency/acquisition/steps.hpp"
 #include "idempotency/conflict/blocked_key.hpp"
 #include "idempotency/lookup/lookup.hpp"
@@ -12,8 +14,14 @@ namespace {
 
 using acquisition::perform;
 
-Task<Step> perform(Progress&, core::Replay, const core::OwnRecord& record) {
+Task<Step> extend_and_replay(Progress& progress, core::OwnRecord record) {
+    co_await extend_block(progress.engine.store, progress.keyed, record.shared());
+    co_return Replayed{std::move(record)};
+}
+
+Task<Step> perform(Progress& progress, core::Replay, const core::OwnRecord& record) {
     base::require(record->response != nullptr, "a completed record has no response");
+    if (core::replay_extends_block(progress.keyed.identity.key, *record)) return extend_and_replay(progress, record);
     return ready(Replayed{record});
 }
 
@@ -26,7 +34,8 @@ Task<Step> perform_action(Progress& progress, const core::OwnRecord& own) {
 Task<Step> refuse_mismatch(Progress& progress, core::Mismatch mismatch, RecordPtr record) {
     if (record->is_local || record->id == progress.keyed.identity.id) {
         // The new token may have used the key for another request, such as the target of a replayed redirect.
-        auto step = co_await act_on_own_holder(progress);
+        const bool is_required = core::consults_holder(progress.comparison.fingerprint(), *record);
+        auto step = co_await act_on_own_holder(progress, is_required);
         if (step) co_return std::move(*step);
     }
     if (core::is_resolved_by_retry(*record) && !mismatch.is_temporary())

@@ -21,9 +21,10 @@ Task<Step> read_other_token(Progress& progress) {
     co_return DecideAgain{share(std::move(*found))};
 }
 
-Task<std::optional<Step>> act_on_own_holder(Progress& progress) {
+Task<std::optional<Step>> act_on_own_holder(Progress& progress, bool is_required) {
     auto& keyed = progress.keyed;
-    if ((!keyed.fingerprint.caller && !keyed.identity.lookup) || !keyed.identity.needs_guard) co_return std::nullopt;
+    const bool may_be_verified = keyed.fingerprint.caller || keyed.identity.lookup;
+    if ((!may_be_verified && !is_required) || !keyed.identity.needs_guard) co_return std::nullopt;
     auto id = co_await identify_guard(keyed);
     if (!id) co_return Step(std::move(id).error());
     const store::FindGuard find{*id};
@@ -33,7 +34,7 @@ Task<std::optional<Step>> act_on_own_holder(Progress& progress) {
 
     auto found = co_await lookup(progress.request, progress.engine.store, (*guard)->holder);
     if (!found) co_return Step(progress.store_unavailable());
-    if (!*found || !core::keeps_guard(progress.policy, *id, **found, progress.request.head())) co_return std::nullopt;
+    if (!*found || !core::keeps_guard(progress.policy, *id, **found)) co_return std::nullopt;
     auto holder = share(std::move(*found));
     Comparison comparison(keyed);
     const auto adopted = co_await comparison.adopt_spec(holder->fingerprint);

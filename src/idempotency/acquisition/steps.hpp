@@ -74,7 +74,8 @@ DecideAgain continue_at(Progress& progress, const core::RecordId& id);
 /// Reads the record to which continue_at() has led. The request must be the leader of that record.
 Task<Step> read_other_token(Progress& progress);
 /// Acts on the holder of the request's guard if that is the request's own record, and returns nullopt otherwise. It
-/// needs no claim, so it also serves a request that cannot claim its key.
-Task<std::optional<Step>> act_on_own_holder(Progress& progress);
+/// needs no claim, so it also serves a request that cannot claim its key. Without a verified caller or a lookup, it
+/// reads the guard only if `is_required`.
+Task<std::optional<Step>> act_on_own_holder(Progress& progress, bool is_required = false);
 
 }  // namespace oncegate::idempotency::acquisition

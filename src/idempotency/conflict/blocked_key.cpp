@@ -31,6 +31,24 @@ std::optional<core::RecordId> first_redirect_to(const core::Record& record, cons
     return summary ? summary->first_redirect : std::nullopt;
 }
 
+/// Returns true if this call has restarted the TTL of `record`.
+Task<bool> restart_ttl(store::Store& store, const proxy::RouteContext& request, const core::Record& record) {
+    const auto written =
+        co_await call_store(request, store, store::ExtendBlock{store::fencing_token(record), record.expires_ms});
+    co_return written&&* written == store::WriteResult::applied;
+}
+
+/// If `redirect` is a copy, restarts the TTL of the original. It holds the guard that stops a further token.
+Task<void> extend_original(store::Store& store, const proxy::RouteContext& request, const core::Record& redirect) {
+    const auto& policy = *request.route.policy;
+    if (!redirect.guard || !core::is_kept_redirect(policy, redirect)) co_return;
+    const auto guard = co_await call_store(request, store, store::FindGuard{*redirect.guard});
+    if (!guard || !*guard || (*guard)->holder == redirect.id) co_return;
+    const auto holder = co_await lookup(request, store, (*guard)->holder);
+    if (holder && *holder && (*holder)->guard == redirect.guard && core::is_kept_redirect(policy, **holder))
+        co_await restart_ttl(store, request, **holder);
+}
+
 }  // namespace
 
 Task<void> extend_block(store::Store& store, const KeyedRequest& keyed, RecordPtr refused) {
@@ -52,8 +70,11 @@ Task<void> extend_block(store::Store& store, const KeyedRequest& keyed, RecordPt
     // The redirects come first, because a retry finds the last record only through them.
     for (const auto& record : records) {
         if (record.state == core::State::in_flight) continue;
-        store::ExtendBlock extension{store::fencing_token(record), record.expires_ms};
-        co_await call_store(request, store, std::move(extension));
+        co_await extend_original(store, request, record);
+        const bool is_extended = co_await restart_ttl(store, request, record);
+        // The error no longer expires, so its alert must go on until an operator has seen it.
+        if (is_extended && record.id == refused->id && core::replay_extends_block(identity.key, *refused))
+            ++request.metrics().recorded_errors;
     }
 }
 

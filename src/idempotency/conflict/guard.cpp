@@ -36,7 +36,7 @@ Task<store::StoreResult<RecordPtr>> take_guard(const proxy::RouteContext& reques
         if (!*current || (*current)->holder == token.id) continue;
         auto holder = co_await lookup(request, store, (*current)->holder);
         if (!holder) co_return holder.error();
-        if (*holder && core::keeps_guard(policy, guard, **holder, request.head()))
+        if (*holder && core::keeps_guard(policy, guard, **holder))
             co_return std::make_shared<const core::Record>(std::move(**holder));
     }
     co_return store::not_applied(store::StoreError::Kind::locked, "too many concurrent changes to a guard");

@@ -48,6 +48,24 @@ TEST_CASE("a failure that stands for an unknown outcome is extended for any key"
     CHECK(extends("daily-report", {failure}));
 }
 
+TEST_CASE("a replay counts as a refusal only for an error that clients retry, and with a random key") {
+    const auto counts = [](std::string_view key, int status, http::Fields trailers = {}) {
+        auto record = aged(State::completed, 0);
+        auto response = std::make_shared<StoredResponse>();
+        response->status = status;
+        response->trailers = std::move(trailers);
+        record.response = response;
+        return replay_extends_block(key, record);
+    };
+    for (const int status : {408, 429, 500, 502, 599}) {
+        CHECK(counts(uuid, status));
+        CHECK_FALSE(counts("daily-report", status));
+    }
+    for (const int status : {200, 308, 402, 499}) CHECK_FALSE(counts(uuid, status));
+    CHECK(counts(uuid, 200, {{"grpc-status", "13"}}));
+    CHECK_FALSE(counts(uuid, 200, {{"grpc-status", "0"}}));
+}
+
 TEST_CASE("a record that may be out of date counts as older") {
     CHECK(extends(uuid, {aged(State::completed, 10)}, 90));
     CHECK_FALSE(extends(uuid, {aged(State::completed, 10)}, 89));

@@ -115,18 +115,56 @@ TEST_CASE("only a live record with the same guard keeps it") {
     const GuardId guard{1};
     Policy policy;
     Record holder;
-    CHECK_FALSE(keeps_guard(policy, guard, holder, Request().head));
+    CHECK_FALSE(keeps_guard(policy, guard, holder));
     holder.guard = GuardId{2};
-    CHECK_FALSE(keeps_guard(policy, guard, holder, Request().head));
+    CHECK_FALSE(keeps_guard(policy, guard, holder));
     holder.guard = guard;
     for (const auto state : {State::in_flight, State::unknown, State::completed, State::not_replayable}) {
         holder.state = state;
-        CHECK(keeps_guard(policy, guard, holder, Request().head));
+        CHECK(keeps_guard(policy, guard, holder));
     }
     holder.state = State::tombstone;
-    CHECK_FALSE(keeps_guard(policy, guard, holder, Request().head));
+    CHECK_FALSE(keeps_guard(policy, guard, holder));
     policy.after_ttl = AfterTtl::reject;
-    CHECK(keeps_guard(policy, guard, holder, Request().head));
+    CHECK(keeps_guard(policy, guard, holder));
+}
+
+TEST_CASE("every redirect keeps its guard, and only one that corrects slashes is copied") {
+    Request request;
+    Record holder;
+    holder.state = State::completed;
+    holder.guard = request.guard();
+    holder.fingerprint = fingerprint(request.policy.fingerprint, request.head, {});
+    const auto copy = [&](int status, std::string_view location) {
+        auto response = std::make_shared<StoredResponse>();
+        response->status = status;
+        response->fields = {{"Location", location}, {"Set-Cookie", "session=a"}};
+        response->body = "secret";
+        holder.response = response;
+        CHECK(keeps_guard(request.policy, request.guard(), holder));
+        return copied_redirect(request.policy, holder, request.head);
+    };
+    const auto copied = copy(308, "/pay/");
+    REQUIRE(copied);
+    CHECK(copied->status == 308);
+    CHECK(copied->fields.find("Location") == "/pay/");
+    CHECK_FALSE(copied->fields.contains("Set-Cookie"));
+    CHECK(copied->body.empty());
+    CHECK_FALSE(copy(308, "/pay/7"));
+    CHECK_FALSE(copy(303, "/pay/"));
+    request.policy.fingerprint.off = true;
+    CHECK_FALSE(copy(308, "/pay/"));
+}
+
+TEST_CASE("a request consults the holder if its own record has another target") {
+    const auto fingerprint_of = [](std::string target, std::string_view body) {
+        return fingerprint(FingerprintRule(), {"POST", std::move(target), http::HttpVersion::http11, {}}, {{}, body});
+    };
+    Record own;
+    own.fingerprint = fingerprint_of("/pay/", "a");
+    CHECK(consults_holder(fingerprint_of("/pay", "a"), own));
+    CHECK_FALSE(consults_holder(fingerprint_of("/pay/", "a"), own));
+    CHECK_FALSE(consults_holder(fingerprint_of("/pay/", "b"), own));
 }
 
 TEST_CASE("the tokens of one subject share a guard if the path of their issuer differs") {

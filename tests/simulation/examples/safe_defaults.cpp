@@ -133,10 +133,9 @@ void block_behind_redirect() {
 
 void refresh_behind_corrected_path() {
     const Answer redirect{308, "Location: /pay/\nSet-Cookie: session=old"};
-    const auto follow = [&](bool is_random, Where where = Where::current()) {
-        if (!is_random) state().answers.push_front(redirect);
-        const auto response = send(new_token, is_random ? "308 replayed" : "308", where);
-        check(!is_random || (response.field("set-cookie").empty() && response.body.empty()), where);
+    const auto follow = [](Where where = Where::current()) {
+        const auto response = send(new_token, "308 replayed", where);
+        check(response.field("set-cookie").empty() && response.body.empty(), where);
         check(response.field("location") == "/pay/", where);
     };
     begin({});
@@ -145,13 +144,67 @@ void refresh_behind_corrected_path() {
             new_key({redirect, {status}}, is_random);
             send(old_token, "308");
             send(at(old_token, "/pay/"), status == 0 ? "upstream-failed" : std::to_string(status));
-            follow(is_random);
+            follow();
             send(at(new_token, "/pay/"), status == 401 ? "201" : "credentials-mismatch");
+            follow();
+            send(at(new_token, "/pay/"), status == 401 ? "201 replayed" : "credentials-mismatch");
+            check_received(status == 401 ? 3 : 2);
         }
         new_key({{303, "Location: /pay/"}}, is_random);
         send(old_token, "303");
         send(new_token, "credentials-mismatch");
     }
+    new_key({redirect});
+    send(old_token, "308");
+    send(at(new_token, "/pay/"), "201");
+    follow();
+    send(at(new_token, "/pay/"), "201 replayed");
+}
+
+void block_behind_copied_redirect() {
+    begin({"lease: 1s\nttl: 10s"});
+    new_key({{308, "Location: /pay/"}, {401}, {0}});
+    send(old_token, "308");
+    send(at(old_token, "/pay/"), "401");
+    send(new_token, "308 replayed");
+    send(at(new_token, "/pay/"), "upstream-failed");
+    keep_retrying(at(new_token, "/pay/"), "outcome-unknown");
+    send({.fields = "Authorization: Bearer newer"}, "308 replayed");
+    check_received(3);
+
+    // A client that does not follow the redirect reaches the service again after the TTL.
+    new_key({{308, "Location: /pay/"}});
+    send(old_token, "308");
+    wait(8s);
+    send(new_token, "308 replayed");
+    wait(3s);
+    send({.fields = "Authorization: Bearer newer"}, "201");
+}
+
+void replayed_error() {
+    begin({"lease: 1s\nttl: 10s"});
+    for (const auto& error : {Answer{500}, Answer{429, "", R"({"statusCode":429,"code":"ERR_BAD_REQUEST"})"}}) {
+        new_key({error}, true);
+        send({}, std::to_string(error.status));
+        const int recorded = metric("recorded_errors_total");
+        keep_retrying({}, fmt::format("{} replayed", error.status));
+        check(metric("recorded_errors_total") == recorded + 10);
+        wait(11s);
+        send({}, "201");
+    }
+    for (const auto& [status, is_random] : {std::pair{500, false}, {402, true}, {201, true}}) {
+        new_key({{status}}, is_random);
+        send({}, std::to_string(status));
+        wait(8s);
+        send({}, fmt::format("{} replayed", status));
+        wait(3s);
+        send({}, "201");
+    }
+    begin({"lease: 1s\nttl: 10s\nunknown_outcome: fail"});
+    new_key({{0}}, true);
+    send({}, "upstream-failed");
+    keep_retrying({}, "upstream-failed replayed");
+    check_received(1);
 }
 
 void issuer_with_path() {
@@ -197,6 +250,8 @@ void run_safe_default_examples() {
     block_retried_with_new_token();
     block_behind_redirect();
     refresh_behind_corrected_path();
+    block_behind_copied_redirect();
+    replayed_error();
     issuer_with_path();
     statuses_after_the_commit();
     queued_request_with_new_token();

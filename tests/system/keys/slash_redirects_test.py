@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import itertools
+import time
 import unittest
 import uuid
 
@@ -13,6 +14,7 @@ from tests.harness.http import response_bytes
 from tests.harness.programs import Gunicorn
 from tests.harness.tokens import HmacSigner
 from tests.harness.upstream import CLOSE
+from tests.harness.waiting import let_time_pass, wait_until
 from tests.system.security.new_token_test import BODY, MISMATCH, PREVIOUS, TokenCase, key_forms, pay
 
 CORS = [("Access-Control-Allow-Origin", "https://shop.example"), ("Access-Control-Allow-Credentials", "true")]
@@ -86,6 +88,76 @@ class SlashRedirects(TokenCase):
                         self.assert_problem(follow(proxy, new, key, target=target), MISMATCH)
                     self.assertEqual(self.executions(key), 1)
 
+    def test_new_token_is_not_forwarded_after_the_service_accepts_both_paths(self):
+        proxy = self.start()
+        peer = self.peer(proxy)
+        for key, body, target in key_forms():
+            with self.subTest(key=key):
+                self.app.respond_once(redirect(target + "/", fields=[("Set-Cookie", "visit=secret"), *CORS]))
+                first = follow(proxy, "old", key, body, target)
+                for instance in (peer, proxy):
+                    moved = pay(instance, "new", key, body, target)
+                    self.assertEqual((moved.status, moved.get("Location"), moved.get(CORS[0][0])),
+                                     (308, target + "/", CORS[0][1]))
+                    self.assertNotIn(b"secret", moved.raw)
+                    self.assert_problem(follow(instance, "new", key, body, target), MISMATCH)
+                self.assert_replay_of(first, follow(peer, "old", key, body, target))
+                self.assertEqual(self.app.hits(key), 2)
+
+    def test_new_token_receives_its_replay_at_either_path(self):
+        proxy = self.start(route)
+        for is_direct in (False, True):
+            key = f"order-{is_direct}"
+            self.assertEqual(follow(proxy, "expired", key).status, 401)
+            first = follow(proxy, "new", key, target="/pay" + "/" * is_direct)
+            for target in ("/pay", "/pay/", "/pay"):
+                self.assert_replay_of(first, follow(proxy, "new", key, target=target))
+            self.assert_problem(pay(proxy, "new", key, target="/pay/other"), "key-reused")
+            self.assertEqual(self.app.hits(key), 3)
+
+    def test_concurrent_duplicates_with_a_new_token_all_receive_the_response(self):
+        proxy = self.start(route, in_flight={"action": "wait", "wait": "30s"})
+        proxies = [proxy, self.peer(proxy)]
+        with concurrent.futures.ThreadPoolExecutor(4) as clients:
+            for key in (f"order-{number}" for number in range(8)):
+                self.assertEqual(follow(proxy, "expired", key).status, 401)
+                calls = [clients.submit(follow, proxies[number % 2], "new", key) for number in range(4)]
+                self.assertEqual([call.result().status for call in calls], [201] * 4)
+                self.assertEqual(self.app.hits(key), 3)
+
+    def test_redirect_is_not_copied_to_a_record_that_ignores_the_path(self):
+        scope = ["route", "caller?"]
+        proxy = self.start(route, scope=scope)
+        self.assertEqual(follow(proxy, "expired").status, 401)
+        proxy.reload(self.settings(scope=scope, fingerprint="off"))
+        first = follow(proxy, "new")
+        self.assertEqual((first.status, self.app.hits()), (201, 3))
+        self.assert_replay_of(first, follow(proxy, "new"))
+
+    def test_another_order_or_tenant_does_not_meet_the_redirect(self):
+        proxy = self.start()
+        self.app.respond_once(route)
+        follow(proxy, "old")
+        self.assertEqual(pay(proxy, "other", body=b'{"amount":5}').status, 201)
+        self.assertEqual(pay(proxy, "third", fields=[("X-Tenant-Id", "7")]).status, 201)
+
+    @pytest.mark.ci
+    def test_redirect_keeps_its_guard_only_while_its_target_is_blocked(self):
+        proxy = self.start(ttl="4s", lease="1s")
+        for step in (route, route, route, CLOSE):
+            self.app.respond_once(step)
+        self.assertEqual(pay(proxy, "old", "not-followed").status, 308)
+        self.assertEqual(follow(proxy, "expired").status, 401)
+        self.assert_problem(follow(proxy, "new"), "upstream-failed")
+        end = time.monotonic() + 5
+        while time.monotonic() < end:
+            self.assert_problem(follow(proxy, "new"), "outcome-unknown")
+            pay(proxy, str(uuid.uuid4()), "not-followed")
+            let_time_pass(0.2, "the records get older")
+        self.assert_problem(follow(proxy, "newer"), MISMATCH)
+        self.assertEqual(self.app.hits("order-17"), 3)
+        wait_until(lambda: pay(proxy, str(uuid.uuid4()), "not-followed").status != 308, "the redirect expires")
+
     def test_concurrent_tokens_execute_once(self):
         proxy = self.start(route)
         proxies = [proxy, self.peer(proxy)]
@@ -142,9 +214,13 @@ class TwoVersions(OnPostgres, TokenCase):
         for request in key_forms():
             with self.subTest(key=request[0]):
                 self.assertEqual(follow(old, "expired", *request).status, 401)
-                self.assertEqual(follow(new, "new", *request).status, 201)
+                first = follow(new, "new", *request)
+                self.assertEqual(first.status, 201)
+                self.assert_replay_of(first, follow(old, "new", *request))
                 before = self.app.hits()
-                for token, slash in itertools.product(("expired", "new", "newer"), ("", "/")):
-                    response = follow(old, token, *request[:2], request[2] + slash)
+                # The previous release would forward an unused token to the path that redirects.
+                for (proxy, token), slash in itertools.product(
+                        ((old, "expired"), (old, "new"), (new, "newer"), (old, "newer")), ("", "/")):
+                    response = follow(proxy, token, *request[:2], request[2] + slash)
                     self.assertTrue(response.status == 409 or (token == "new" and response.replayed), response)
                 self.assertEqual(self.app.hits(), before)
