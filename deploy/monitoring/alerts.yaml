@@ -106,13 +106,14 @@ groups:
           runbook: deploy/docs/how-to/troubleshooting.md#missing-receipts
 
       - alert: OncegateRecordedErrors
-        # The alert ends an hour after the last error was recorded, but the records remain until they expire.
+        # A retried error with a random key counts again after each tenth of its ttl, so the window must be longer than
+        # that. Other records remain after the alert has ended, until they expire.
         expr: |
-          sum by (route) (increase(oncegate_recorded_errors_total[1h]) > 0
-            or (oncegate_recorded_errors_total > 0 unless oncegate_recorded_errors_total offset 1h))
+          sum by (route) (increase(oncegate_recorded_errors_total[3h]) > 0
+            or (oncegate_recorded_errors_total > 0 unless oncegate_recorded_errors_total offset 3h))
         labels: { severity: warning }
         annotations:
-          summary: "Route {{ $labels.route }} recorded 5xx responses; retries receive them until the keys expire"
+          summary: "Route {{ $labels.route }} recorded errors; retries receive them until the keys expire or are released"
           runbook: deploy/docs/how-to/troubleshooting.md#recorded-errors
 
       - alert: OncegateResponsesNotRecorded

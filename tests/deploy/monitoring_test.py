@@ -90,9 +90,11 @@ STALLED_ROUTE = {"oncegate_queued_requests": ("5x30", "5x30"),
 # The event occurred over an hour ago or just now. The second series does not start at 0.
 LATER_EVENTS = [(name, {f"oncegate_{counter}_total{{{LABELS}}}": values})
                 for name, counter in (("OncegateReceiptsMissing", "missing_receipts"),
-                                      ("OncegateRecordedErrors", "recorded_errors"),
                                       ("OncegateRecordsLost", "lost_records"))
                 for values in (("0x9 1x80", "0x89 1"), ("1x90", "_x90 1"))]
+# With the default ttl, retries extend a recorded error every 144 minutes. The quiet series end over three hours ago.
+EXTENDED_ERRORS = [{f"oncegate_recorded_errors_total{{{LABELS}}}": values}
+                   for values in (("0x9 1x190", "0x9 1x45 2x144"), ("1x200", "_x55 1x145"))]
 # The gateway's errors are also responses. Of 1,000 responses a minute, 49 or 51 report that no server was reached.
 GATEWAY_OUTAGE = {f'oncegate_upstream_failures_total{{kind="no_server",{LABELS}}}': ("0+49x30", "0+51x30"),
                   f'oncegate_upstream_failures_total{{kind="connect",{LABELS}}}': ("0x30", "0x30"),
@@ -134,6 +136,8 @@ class Rules(unittest.TestCase):
                   *(("OncegateStoreReplaced", series) for series in (*RESTARTED, NEW_INSTALLATION))]
         tests = [self.case(name, series, firing) for name, series in [*ALERT_SERIES.items(), *others] for firing in (0, 1)]
         tests += [self.case(name, series, firing, "90m") for name, series in LATER_EVENTS for firing in (0, 1)]
+        tests += [self.case("OncegateRecordedErrors", series, firing, "200m")
+                  for series in EXTENDED_ERRORS for firing in (0, 1)]
         self.run_rule_tests(tests)
 
     @pytest.mark.needs("promtool")

@@ -120,6 +120,12 @@ WRAP("_ZN8oncegate4core13extends_blockESt17basic_string_viewIcSt11char_traitsIcE
     return active_fault != "retried-block-expires" && real_extends_block(key, records, max_age);
 }
 
+WRAP("_ZN8oncegate4core20replay_extends_blockESt17basic_string_viewIcSt11char_traitsIcEERKNS0_6RecordE", bool,
+     replay_extends_block, std::string_view key, const Record& record) {
+    if (active_fault == "any-replay-extends-block") return true;
+    return active_fault != "replayed-error-expires" && real_replay_extends_block(key, record);
+}
+
 WRAP("_ZN8oncegate4core16corrects_slashesERKNS0_6PolicyERKNS0_6RecordERKNS_4http11RequestHeadE", bool, corrects_slashes,
      const Policy& policy, const Record& record, const http::RequestHead& request) {
     if (active_fault == "any-redirect-is-public") return is_kept_redirect(policy, record);
@@ -197,10 +203,16 @@ WRAP("_ZN8oncegate4core11uses_guardsERKNS0_6PolicyE", bool, uses_guards, const P
     return active_fault != "guard-not-taken" && real_uses_guards(policy);
 }
 
-WRAP("_ZN8oncegate4core11keeps_guardERKNS0_6PolicyERKSt5arrayIhLm32EERKNS0_6RecordERKNS_4http11RequestHeadE", bool,
-     keeps_guard, const Policy& policy, const GuardId& guard, const Record& holder, const http::RequestHead& request) {
+WRAP("_ZN8oncegate4core11keeps_guardERKNS0_6PolicyERKSt5arrayIhLm32EERKNS0_6RecordE", bool, keeps_guard,
+     const Policy& policy, const GuardId& guard, const Record& holder) {
+    if (active_fault == "redirect-frees-guard" && holder.response && holder.response->status == 308) return false;
     if (active_fault == "guard-kept-only-by-finished-record" && !is_finished(holder)) return false;
-    return real_keeps_guard(policy, guard, holder, request);
+    return real_keeps_guard(policy, guard, holder);
+}
+
+WRAP("_ZN8oncegate4core15consults_holderERKNS0_11FingerprintERKNS0_6RecordE", bool, consults_holder,
+     const Fingerprint& fingerprint, const Record& own) {
+    return active_fault != "other-path-ignores-holder" && real_consults_holder(fingerprint, own);
 }
 
 // clang-format off
