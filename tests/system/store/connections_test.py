@@ -19,6 +19,20 @@ pytestmark = [pytest.mark.early, pytest.mark.ci]
 UNAVAILABLE = (503, "store-unavailable")
 WAITS_FOR_STANDBY = "wait_event = 'SyncRep'"
 REMEDIES = r"max_connections.*PgBouncer"
+SUPAVISOR_REFUSALS = ("(EMAXCONNSESSION) max clients reached in session mode", "Max client connections reached")
+
+
+def replace_refusals(relay, message):
+    """Makes `relay` replace the server's error 53300 with the error XX000 and `message`, as Supavisor sends it."""
+    send = relay._send
+    fields = b"SFATAL\0CXX000\0M%s\0\0" % message.encode()
+
+    def send_replaced(source, data):
+        if b"\0C53300\0" in data:
+            data = data[:data.index(b"SFATAL\0") - 4] + (len(fields) + 4).to_bytes(4, "big") + fields
+        send(source, data)
+
+    relay._send = send_replaced
 
 
 class PoolSize(FleetCase):
@@ -213,6 +227,15 @@ class OneSlotForTwoThreads(FleetCase):
         self.wait(lambda: "the database refused a connection" in proxy.stderr_text(), "the warning")
         proxy.assert_log_matches(REMEDIES)
         self.assertEqual(proxy.admin("/readyz").status, 200)
+
+    def test_all_payments_succeed_after_a_refusal_by_supavisor(self):
+        for message in SUPAVISOR_REFUSALS:
+            with self.subTest(message):
+                proxy = self.start()
+                replace_refusals(proxy.link, message)
+                self.assert_pays(proxy, 40)
+                proxy.assert_log_matches(REMEDIES)
+                self.assertEqual(proxy.admin("/readyz").status, 200)
 
     @pytest.mark.full
     def test_payments_continue_after_the_first_thread_loses_its_slot(self):

@@ -69,8 +69,7 @@ StoreError connect_error(const PGconn* handle) {
     for (auto start = message.find("\nLOCATION:"); start != std::string::npos; start = message.find("\nLOCATION:"))
         message.erase(start, message.find('\n', start + 1) - start);
     auto error = not_applied(StoreError::Kind::unreachable, pg_message(message.c_str()));
-    // PgBouncer has no SQLSTATE for its own limit.
-    error.lacks_slots = message.contains(":  53300") || message.contains("no more connections allowed");
+    error.lacks_slots = is_connection_limit_error(message);
     if (error.lacks_slots) error.detail += connection_limit_hint;
     return error;
 }

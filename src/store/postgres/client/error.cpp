@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <array>
 
+#include "base/text/ascii.hpp"
 #include "store/migrations.hpp"
 
 namespace oncegate::store {
@@ -25,6 +26,17 @@ constexpr std::array<std::string_view, 3> format_states = {"42804", "0A000", "OG
 bool is_data_error(std::string_view sqlstate) {
     const auto category = sqlstate.substr(0, 2);
     return category == "21" || category == "22" || category == "23" || category == "54" || category == "44";
+}
+
+/// Removes the quoted names of hosts, users and databases from a connection error, because they can contain any text.
+std::string without_names(std::string_view message) {
+    std::string unquoted;
+    bool is_quoted = false;
+    for (const char character : message) {
+        if (character == '"') is_quoted = !is_quoted;
+        if (!is_quoted) unquoted.push_back(character);
+    }
+    return unquoted;
 }
 
 }  // namespace
@@ -55,13 +67,17 @@ bool is_permanent_connection_error(std::string_view message) {
         {":  28", ":  3D", ":  42", ":  22", "authentication failed", "no such database", "no password ", "certificate",
          "private key", "SSL was required", "invalid ", "does not exist", "unsupported startup parameter",
          "channel binding", "definition of service"});
-    std::string unquoted;  // The names of hosts, users and databases are quoted, and can contain any of the signs.
-    bool is_quoted = false;
-    for (const char character : message) {
-        if (character == '"') is_quoted = !is_quoted;
-        if (!is_quoted) unquoted.push_back(character);
-    }
-    return std::ranges::any_of(signs, [&](auto sign) { return unquoted.contains(sign); });
+    const auto text = without_names(message);
+    return std::ranges::any_of(signs, [&](auto sign) { return text.contains(sign); });
+}
+
+bool is_connection_limit_error(std::string_view message) {
+    // Poolers have no SQLSTATE for their own limits. The first text is PgBouncer's. The others are Supavisor's, whose
+    // versions differ in capitalization.
+    constexpr auto signs = std::to_array<std::string_view>(
+        {":  53300", "no more connections allowed", "max clients reached", "max client connections reached"});
+    const auto text = base::to_lower(without_names(message));
+    return std::ranges::any_of(signs, [&](auto sign) { return text.contains(sign); });
 }
 
 StoreError to_store_error(const PgError& error) {

@@ -53,6 +53,10 @@ bool reports_missing_object(const PgError& error);
 /// an error. libpq's own messages are in English, because the program never sets a locale.
 bool is_permanent_connection_error(std::string_view message);
 
+/// Returns whether a server or a pooler refused a connection because it has too many. `message` must be in libpq's
+/// verbose format.
+bool is_connection_limit_error(std::string_view message);
+
 /// Converts `error` to a StoreError. The certainty is not_applied unless `maybe_committed` is set.
 StoreError to_store_error(const PgError& error);
 

@@ -92,6 +92,23 @@ TEST_CASE("a server that is starting, full or not yet promoted is worth waiting 
     CHECK(is_permanent_connection_error("FATAL:  28000: no pg_hba.conf entry for host"));
 }
 
+TEST_CASE("a refusal for too many connections is recognized from PostgreSQL, PgBouncer and Supavisor") {
+    for (const char* message : {"FATAL:  53300: sorry, too many clients already",
+                                "FATAL:  08P01: no more connections allowed (max_client_conn)",
+                                "FATAL:  XX000: Max client connections reached",
+                                "FATAL:  XX000: (EMAXCONN) max client connections reached, limit: 28",
+                                "FATAL:  XX000: (EMAXCONNSESSION) max clients reached in session mode"}) {
+        CAPTURE(message);
+        CHECK(is_connection_limit_error(message));
+        CHECK_FALSE(is_permanent_connection_error(message));
+    }
+}
+
+TEST_CASE("another internal error or a quoted name is not a refusal for too many connections") {
+    CHECK_FALSE(is_connection_limit_error("FATAL:  XX000: Tenant or user not found"));
+    CHECK_FALSE(is_connection_limit_error(R"(FATAL:  3D000: database "max clients reached" does not exist)"));
+}
+
 TEST_CASE("a quoted name does not make a connection error permanent") {
     const std::string server = R"(connection to server at "certificate-db" (127.0.0.1), port 5432 failed: )";
     CHECK_FALSE(is_permanent_connection_error(server + "Connection refused"));
