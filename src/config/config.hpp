@@ -79,6 +79,7 @@ struct Server {
     std::size_t threads = 0;                  ///< Number of worker threads. 0 selects it automatically.
     std::vector<base::Cidr> trusted_proxies;  ///< Peers whose X-Forwarded-* and Forwarded headers are trusted.
     bool trust_unix_peers = false;            ///< `trusted_proxies` contains `unix`.
+    core::ErrorFormat errors = core::ErrorFormat::problem;
     Limits limits;
     Timeouts timeouts;
 };

@@ -74,7 +74,7 @@ void report_missing_receipt(const proxy::RouteContext& request, core::MissingRec
 
 std::optional<Recording> error_response(const proxy::RouteContext& request, core::Problem problem) {
     problem.reference = request.reference();
-    auto rendered = proxy::render(problem, &request.route, request.head(), request.downstream);
+    auto rendered = proxy::render(problem, request.server().errors, &request.route, request.head(), request.downstream);
     return UpstreamResult::buffered(request, std::move(rendered)).response;
 }
 

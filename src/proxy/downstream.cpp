@@ -131,22 +131,23 @@ Task<void> Downstream::reject(Rejection rejection, const config::Route* route) {
     }
     mark_own_response();
     if (cors_ && !rejection.response) http::add_field_name(cors_->expose, "Link");
-    auto response =
-        rejection.response ? std::move(*rejection.response) : render(rejection.problem, route, request_, this);
+    auto response = rejection.response ? std::move(*rejection.response)
+                                       : render(rejection.problem, server_.errors, route, request_, this);
     co_await send(std::move(response.head), response.body);
 }
 
 std::string built_in_policy_page(const Downstream& client) { return policy_page(client.scheme(), client.host()); }
 
-codec::BufferedResponse render(const core::Problem& problem, const config::Route* route,
+codec::BufferedResponse render(const core::Problem& problem, core::ErrorFormat format, const config::Route* route,
                                const http::RequestHead& request, const Downstream* client) {
     if (wants_grpc_error(request)) return {core::grpc_error(problem), {}};
     const auto* policy = route != nullptr && route->policy ? &*route->policy : nullptr;
     auto page = policy != nullptr ? policy->documentation : std::string();
     if (page.empty())
         page = client != nullptr ? built_in_policy_page(*client) : policy_page("http", http::effective_host(request));
-    const bool has_format = policy != nullptr && policy->mode != core::Mode::off;
-    auto rendered = has_format ? core::render(problem, page, policy->errors) : core::render(problem, page);
+    const bool has_templates = policy != nullptr && policy->mode != core::Mode::off;
+    auto rendered =
+        has_templates ? core::render(problem, page, policy->errors, format) : core::render(problem, page, format);
     return {http::response_head(rendered.status, std::move(rendered.fields)), std::move(rendered.body)};
 }
 

@@ -125,9 +125,9 @@ class Downstream final : public async::Consumer {
 /// Returns the URL of the built-in policy page, using the scheme and host of the client's request.
 std::string built_in_policy_page(const Downstream& client);
 
-/// Renders a problem in the error format of `route`, or as an RFC 9457 document if `route` is null. A gRPC client
-/// gets a gRPC status instead. `client` is null if `request` is sent in the background.
-codec::BufferedResponse render(const core::Problem& problem, const config::Route* route,
+/// Renders a problem with the template of `route`, or as a problem document in `format` if there is none. A gRPC client
+/// gets a gRPC status instead. `route` may be null, and `client` is null if `request` is sent in the background.
+codec::BufferedResponse render(const core::Problem& problem, core::ErrorFormat format, const config::Route* route,
                                const http::RequestHead& request, const Downstream* client);
 
 /// Returns the current time in that format. The text is cached and is valid until the next call on this thread.

@@ -237,6 +237,8 @@ constexpr Setting<Server> server_settings[] = {
     {"trusted_proxies", member<&Server::trusted_proxies, read_proxies, show_proxies>(),
      list_of(with_keywords(text_value(), "unix"), "list of IP addresses, networks or {}"),
      "The proxies whose forwarding headers determine the client address, scheme and host."},
+    {"errors", choice<&Server::errors, core::ErrorFormat::problem, core::ErrorFormat::json>("problem json"),
+     "Whether Oncegate's errors have the content type `application/problem+json` or `application/json`."},
     {"limits", section<&Server::limits, limit_settings, check_limits>(), none,
      "Limits on the size and number of requests."},
     {"timeouts", section<&Server::timeouts, timeout_settings>("{ head: 10s }"), none,

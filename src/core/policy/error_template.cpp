@@ -110,8 +110,9 @@ Result<void, Error> validate_media_type(std::string_view text) {
 
 bool has_route(ProblemKind kind) { return kind != ProblemKind::no_route && kind != ProblemKind::head_too_large; }
 
-ProblemResponse render(const Problem& problem, std::string_view policy_page, const ErrorTemplates& templates) {
-    auto response = render(problem, policy_page);
+ProblemResponse render(const Problem& problem, std::string_view policy_page, const ErrorTemplates& templates,
+                       ErrorFormat format) {
+    auto response = render(problem, policy_page, format);
     auto found = templates.find(problem.kind);
     // Clients handle these two errors alike, so one template is enough for both.
     if (found == templates.end() && problem.kind == ProblemKind::route_changed)

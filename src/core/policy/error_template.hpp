@@ -31,8 +31,9 @@ Result<void, Error> validate_media_type(std::string_view text);
 /// template, because templates are configured per route.
 bool has_route(ProblemKind kind);
 
-/// Renders a problem with its template, or as a problem document if it has none. Placeholder values are escaped for
-/// JSON, XML and HTML content types, and inserted unchanged for all others.
-ProblemResponse render(const Problem& problem, std::string_view policy_page, const ErrorTemplates& templates);
+/// Renders a problem with its template, or as a problem document in `format` if it has none. Placeholder values are
+/// escaped for JSON, XML and HTML content types, and inserted unchanged for all others.
+ProblemResponse render(const Problem& problem, std::string_view policy_page, const ErrorTemplates& templates,
+                       ErrorFormat format = ErrorFormat::problem);
 
 }  // namespace oncegate::core

@@ -138,12 +138,12 @@ std::vector<ProblemKind> all_problem_kinds() {
     return kinds;
 }
 
-ProblemResponse render(const Problem& problem, std::string_view policy_page) {
+ProblemResponse render(const Problem& problem, std::string_view policy_page, ErrorFormat format) {
     const auto& info = entry(problem.kind);
     ProblemResponse response;
     response.status = problem.status.value_or(info.status);
     response.reason = http::reason_phrase(response.status);
-    response.fields.add("Content-Type", "application/problem+json");
+    response.fields.add("Content-Type", format == ErrorFormat::json ? "application/json" : "application/problem+json");
     response.fields.add("Cache-Control", "no-store");
     response.fields.add("Link", fmt::format(R"(<{}>; rel="describedby"; type="text/html")", policy_page));
     if (problem.retry_after) response.fields.add("Retry-After", format_retry_after(*problem.retry_after));

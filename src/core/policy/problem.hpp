@@ -72,7 +72,13 @@ struct ProblemResponse {
     std::string body;
 };
 
+/// The content type of a problem document. The body is the same for both.
+enum class ErrorFormat : std::uint8_t {
+    problem,  ///< `application/problem+json`
+    json,     ///< `application/json`, for clients that check the status only if they know the content type.
+};
+
 /// Renders a problem document. `policy_page` must be an absolute URL without a fragment.
-ProblemResponse render(const Problem& problem, std::string_view policy_page);
+ProblemResponse render(const Problem& problem, std::string_view policy_page, ErrorFormat format = ErrorFormat::problem);
 
 }  // namespace oncegate::core
