@@ -25,14 +25,30 @@ namespace {
 
 using IdentityResult = Result<std::optional<RequestIdentity>, proxy::Rejection>;
 
+/// Returns the rejection for a request whose key or scope is unusable, and logs it if the request is an event.
+proxy::Rejection reject_identity(const proxy::RequestContext& request, core::ProblemKind kind,
+                                 std::string_view detail) {
+    const auto& policy = *request.route.policy;
+    // The sender cannot correct the request, so the event is lost unless the operator acts.
+    if (policy.mode == core::Mode::enforce && (request.signed_payload || core::receives_events(policy))) {
+        const auto* setting = kind == core::ProblemKind::principal_missing ? "scope" : "key";
+        request.warn("rejected event on route", fmt::format("{} Check the route's {} setting.", detail, setting));
+    }
+    return proxy::rejection(kind, detail);
+}
+
 IdentityResult handle_key_error(const proxy::RequestContext& request, const core::KeyError& error) {
     if (error.kind != core::KeyError::Kind::missing)
-        return proxy::rejection(core::ProblemKind::key_invalid, error.detail);
+        return reject_identity(request, core::ProblemKind::key_invalid, error.detail);
     const auto& rule = request.route.policy->key;
     // Content-Encoding is not signed, so an attacker could add it to hide the key of a captured message.
     if (request.signed_payload && core::reads_body(rule) && !http::content_coding(request.head().fields).empty())
-        return proxy::rejection(core::ProblemKind::key_missing, error.detail);
-    if (rule.required) return proxy::rejection(core::ProblemKind::key_missing, error.detail);
+        return reject_identity(request, core::ProblemKind::key_missing, error.detail);
+    if (rule.required) return reject_identity(request, core::ProblemKind::key_missing, error.detail);
+    // This check precedes the warnings and counters, which say that the request was forwarded.
+    if (request.route.policy->mode == core::Mode::enforce &&
+        request.snapshot().closed_routes()->refuses_keyless(request.route_index, request.head()))
+        return proxy::rejection(core::ProblemKind::route_changed);
     if (request.signed_payload || core::receives_events(*request.route.policy)) {
         request.warn(
             "event ID on route",
@@ -57,8 +73,8 @@ IdentityResult make_identity(const proxy::RequestContext& request, std::string k
         const auto missing = scope.error().message;
         if (missing.starts_with(prefix))
             request.warn("route", "authorization response is missing the header " + missing.substr(prefix.size()));
-        return proxy::rejection(
-            core::ProblemKind::principal_missing,
+        return reject_identity(
+            request, core::ProblemKind::principal_missing,
             fmt::format("The request is missing {}, which is required to identify the owner of the idempotency key.",
                         missing));
     }

@@ -41,3 +41,7 @@ class KeySourceChange(SystemCase):
         self.assert_problem(gate.post("k", b'{"order":"1042"}'), "route-changed")
         self.assertEqual(self.app.hits(), 1)
         self.assertEqual(gate.request("POST", "/pay", [], b"{}").status, 201)
+        # Only the second request was forwarded.
+        self.assert_metric(gate, 1, "oncegate_keyless_requests_total", route="pay")
+        self.assertEqual(gate.metric("oncegate_unprotected_requests_total", route="pay"), 0)
+        self.assertNotIn("unprotected request", gate.stderr_text())
