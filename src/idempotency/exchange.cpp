@@ -14,6 +14,9 @@ namespace {
 /// for ordinary responses, and buffering those lets the proxy report a truncated body or a store failure to the client.
 constexpr codec::Timeout max_buffering_time{100};
 
+/// Returns true for the methods whose requests should state a length even if they have no body (RFC 9110, section 8.6).
+bool expects_body(std::string_view method) { return method == "POST" || method == "PUT" || method == "PATCH"; }
+
 }  // namespace
 
 codec::Timeout in_flight_window(const proxy::RouteContext& request) {
@@ -25,6 +28,8 @@ Task<bool> Exchange::connect(http::RequestHead head, proxy::RequestBody body) {
     if (token.attempt > 1) head.fields.set("Idempotency-Attempt", std::to_string(token.attempt));
     const auto operation = attempt_.operation_id();
     if (!operation.empty()) head.fields.set("Idempotency-Operation", operation);
+    // A 411 would be recorded, and replayed to the retry that adds the length. The stream sets the actual value.
+    if (expects_body(head.method) && !head.fields.contains("Content-Length")) head.fields.add("Content-Length", "0");
     auto handoff = request_.upstream().handoff;
     // A new connection only makes an unknown outcome less likely, and with a receipt such an outcome blocks nothing.
     if (handoff == http::Handoff::automatic && policy_.receipts && !operation.empty())
