@@ -94,6 +94,9 @@ class ClientStream : public Stream {
     /// Returns the name of the field that made the response malformed, or an empty view if that is unknown. The name
     /// is short and printable, so that it can be logged.
     virtual std::string_view invalid_field() const { return {}; }
+    /// Returns true if the server has shown that it uses HTTP, with a status line for this request or with the SETTINGS
+    /// of its HTTP/2 connection.
+    virtual bool is_http_server() const { return true; }
 };
 
 struct PeerInfo {

@@ -39,6 +39,7 @@ void check_request(std::string_view input) {
     if (actual.state == test::ParseState::bad_head)
         expect(actual.error_status >= 400, "a rejection has an error status");
     if (actual.head_bytes == 0) return;
+    expect(!actual.has_repeated_framing, "a request does not repeat its framing");
     const http::RequestHead head{actual.method, actual.target, actual.version, actual.fields};
     const auto parts = http::split_target(head.target);
     expect(!parts.path.empty() && parts.path.size() + parts.query.size() <= head.target.size() + 1,
@@ -69,7 +70,12 @@ void check_response(std::string_view input) {
     if (!http::response_has_body("GET", actual.status))
         return expect(actual == head_response, "the response has no body");
 
-    const fuzz::ReferenceMessage reference(HTTP_RESPONSE, fuzz::without_tabs(input));
+    // http-parser does not merge repeated framing lines, so it receives the head as it was accepted.
+    std::string merged(input.substr(0, input.find('\n') + 1));
+    for (const auto [name, value] : actual.fields) merged.append(name).append(": ").append(value).append("\r\n");
+    merged.append("\r\n").append(input.substr(actual.head_bytes));
+    const fuzz::ReferenceMessage reference(HTTP_RESPONSE,
+                                           fuzz::without_tabs(actual.has_repeated_framing ? merged : input));
     expect(static_cast<int>(reference.parser.status_code) == actual.status, "the statuses are equal");
     fuzz::compare(actual, reference);
 }

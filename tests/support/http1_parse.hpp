@@ -24,6 +24,7 @@ struct ParsedMessage {
     http::Fields fields, trailers;
     codec::BodyLength length;
     std::size_t head_bytes = 0;  ///< zero unless the head was accepted
+    bool has_repeated_framing = false;
     std::string body;
     std::string rest;  ///< The input after a complete message.
 
@@ -79,6 +80,7 @@ ParsedMessage parse_in_segments(std::string_view input, std::size_t segment, Par
     message.version = head.version;
     message.fields = head.fields;
     message.length = parser.length();
+    message.has_repeated_framing = parser.has_repeated_framing();
     return message;
 }
 

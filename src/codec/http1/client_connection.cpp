@@ -86,6 +86,7 @@ class OutgoingRequest final : public MessageStream<ClientRequest, false> {
         return http::send_state_after(connection_.stream().was_certificate_refused() ? 0 : bytes_written());
     }
 
+    bool is_http_server() const override { return has_head_ || (parser_ && parser_->has_start_line()); }
     bool is_reusable() const override { return keep_alive_ && sent_at_ && !write_failed_ && parser_->is_done(); }
     std::optional<std::chrono::seconds> keep_alive_timeout() const override { return idle_timeout_; }
 
@@ -111,12 +112,15 @@ class OutgoingRequest final : public MessageStream<ClientRequest, false> {
 
     http::ResponseHead take_head() {
         auto& head = parser_->head();
+        has_head_ = true;
         head_timeout_.reset();
         // A 204 response must not have a body. If its headers declare one anyway, do not reuse the connection, because
         // any body bytes would be read as the next response.
         const bool stray_body = head.status == 204 && parser_->length() != 0U &&
                                 (head.fields.contains("Content-Length") || head.fields.contains("Transfer-Encoding"));
-        keep_alive_ = head.status >= 200 && !stray_body && keeps_alive(head.version, head.fields);
+        // A server that repeats its framing may also disagree about the end of the body.
+        keep_alive_ = head.status >= 200 && !stray_body && !parser_->has_repeated_framing() &&
+                      keeps_alive(head.version, head.fields);
         idle_timeout_ = announced_idle_timeout(head.fields);
         if (parser_->need_eof()) unframed_body_ = std::make_unique<base::JsonTruncationDetector>();
         return std::move(head);
@@ -127,6 +131,7 @@ class OutgoingRequest final : public MessageStream<ClientRequest, false> {
     std::optional<std::chrono::seconds> idle_timeout_;
     char first_byte_ = 0;
     bool is_head_ = false;
+    bool has_head_ = false;  ///< An informational or final response head has arrived.
     bool keep_alive_ = false;
 };
 

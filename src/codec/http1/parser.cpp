@@ -141,6 +141,19 @@ bool Parser<is_request>::is_bodiless_response() const {
     }
 }
 
+/// Returns true, and notes the repetition, if a field of a response only repeats the framing of an earlier line.
+template <bool is_request>
+bool Parser<is_request>::skip_repeated_framing(std::string_view name, std::string_view value) {
+    // Rejecting a request loses nothing, but a rejected response belongs to a request that may have been executed.
+    if (is_request) return false;
+    const bool is_framing = base::iequals(name, "Content-Length") ||
+                            (base::iequals(name, "Transfer-Encoding") && base::iequals(value, "chunked"));
+    const auto first = is_framing ? head_.fields.find(name) : std::nullopt;
+    if (!first || !base::iequals(*first, value)) return false;
+    has_repeated_framing_ = true;
+    return true;
+}
+
 /// Passes a field section to Beast. Beast stops before a line that it rejects. Parsing resumes after that line if its
 /// value cannot affect the framing, because rejecting a response would make the outcome of the request unknown.
 template <bool is_request>
@@ -153,13 +166,15 @@ beast::error_code Parser<is_request>::put_fields(std::string_view lines) {
         const auto line = lines.substr(0, lines.find("\r\n"));
         const auto name = line.substr(0, line.find(':'));
         if (name == line || std::ranges::any_of(line, base::is_invalid_in_field)) return error;
+        const auto value = base::trim_ows(line.substr(name.size() + 1));
+        lines.remove_prefix(line.size() + 2);
+        if (skip_repeated_framing(name, value)) continue;
         if (base::iequals(name, "Content-Length") || base::iequals(name, "Transfer-Encoding")) {
             if (!is_bodiless_response()) return error;
         } else if (!base::iequals(name, "Connection") && !base::iequals(name, "Proxy-Connection")) {
             return error;
         }
-        head_.fields.add(name, base::trim_ows(line.substr(name.size() + 1)));
-        lines.remove_prefix(line.size() + 2);
+        head_.fields.add(name, value);
     }
 }
 
@@ -270,6 +285,8 @@ void Parser<is_request>::on_response_impl(int status, Text reason, int version, 
 template <bool is_request>
 void Parser<is_request>::on_field_impl(beast::http::field id, Text name, Text value, ErrorCode& error) {
     if (this->is_header_done()) return on_trailer_field_impl(id, name, value, error);
+    // Beast accepts equal lengths. It rejects a second coding, which put_fields() then examines.
+    if (id == beast::http::field::content_length && skip_repeated_framing(name, value)) return;
     head_.fields.add(name, value);
 }
 

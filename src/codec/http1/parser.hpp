@@ -38,6 +38,11 @@ class Parser final : private beast::http::basic_parser<is_request> {
     /// Returns the declared length of the body. It is zero for a request without framing fields. Invalid framing fields
     /// in a response that cannot have a body are ignored (RFC 9112, section 6.3).
     BodyLength length() const { return length_; }
+    /// Returns true once a valid start line has been parsed.
+    bool has_start_line() const { return fields_offset_ != 0; }
+    /// Returns true if a response repeats its Content-Length or `Transfer-Encoding: chunked`. head() has only the first
+    /// of these lines. A request with such lines is rejected.
+    bool has_repeated_framing() const { return has_repeated_framing_; }
 
     struct Decoded {
         std::size_t consumed = 0;
@@ -60,6 +65,7 @@ class Parser final : private beast::http::basic_parser<is_request> {
     Result<std::string_view, StreamError> next_line(std::string_view input);
     Result<void, StreamError> parse_start_line(std::string_view line);
     bool is_bodiless_response() const;
+    bool skip_repeated_framing(std::string_view name, std::string_view value);
     ErrorCode put_fields(std::string_view lines);
     Result<void, StreamError> parse_fields(std::string_view lines);
     std::optional<std::size_t> parse_chunk_lines(std::string_view input);
@@ -87,6 +93,7 @@ class Parser final : private beast::http::basic_parser<is_request> {
     std::size_t fields_offset_ = 0;  ///< Zero until the start line has been parsed.
     std::size_t overhead_ = 0;
     ChunkPart chunk_part_ = ChunkPart::size_line;
+    bool has_repeated_framing_ = false;
 };
 
 extern template class Parser<true>;

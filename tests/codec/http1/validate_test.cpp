@@ -257,15 +257,46 @@ TEST_CASE("a response body is delimited by chunked encoding, Content-Length or c
     CHECK(describe_framing(response_with("GET", 404, Fields{}, HttpVersion::http10)) == until_close);
 }
 
+TEST_CASE("a response keeps only the first of its equal framing lines") {
+    const auto lengths = response_with(
+        "POST", 200,
+        {{"Content-Length", "5"}, {"A", "5"}, {"content-length", "5"}, {"A", "5"}, {"Content-Length", "5"}});
+    CHECK(describe_framing(lengths) == length(5));
+    CHECK(lengths.fields == Fields{{"Content-Length", "5"}, {"A", "5"}, {"A", "5"}});
+
+    const auto codings = response_with("POST", 200,
+                                       {{"transfer-encoding", "Chunked"},
+                                        {"Transfer-Encoding", "chunked"},
+                                        {"A", "1"},
+                                        {"Transfer-Encoding", "chunked"}});
+    CHECK(describe_framing(codings) == chunked);
+    CHECK(codings.fields == Fields{{"transfer-encoding", "Chunked"}, {"A", "1"}});
+}
+
+TEST_CASE("equal framing lines do not hide a conflicting line") {
+    const auto fields = GENERATE(values<Fields>({
+        Fields{{"Content-Length", "5"}, {"Content-Length", "5"}, {"Content-Length", "6"}},
+        Fields{{"Content-Length", "5"}, {"Content-Length", "5"}, {"Transfer-Encoding", "chunked"}},
+        Fields{{"Content-Length", "5, 5"}, {"Content-Length", "5, 5"}},
+        Fields{{"Transfer-Encoding", "chunked"}, {"Transfer-Encoding", "chunked"}, {"Content-Length", "5"}},
+        Fields{{"Transfer-Encoding", "chunked"}, {"Transfer-Encoding", "chunked"}, {"Transfer-Encoding", "gzip"}},
+        Fields{{"Transfer-Encoding", "chunked"}, {"Transfer-Encoding", "gzip"}, {"Transfer-Encoding", "chunked"}},
+    }));
+    INFO(lines(fields));
+    CHECK(response_with("POST", 200, fields).state == ParseState::bad_head);
+}
+
 TEST_CASE("ambiguous framing is rejected unless the response cannot have a body") {
     const auto fields = GENERATE(values<Fields>({
         Fields{{"Content-Length", "5"}, {"Content-Length", "6"}},
-        Fields{{"Content-Length", "5"}, {"Content-Length", "5"}},
+        Fields{{"Content-Length", "5"}, {"Content-Length", "05"}},
         Fields{{"Content-Length", "5, 6"}},
         Fields{{"Content-Length", "-1"}},
         Fields{{"Content-Length", "9223372036854775808"}},
         Fields{{"Content-Length", "0"}, {"Transfer-Encoding", "chunked"}},
         Fields{{"Content-Length", ""}},
+        Fields{{"Transfer-Encoding", "gzip"}, {"Transfer-Encoding", "gzip"}},
+        Fields{{"Transfer-Encoding", "gzip, chunked"}, {"Transfer-Encoding", "chunked"}},
         Fields{{"Transfer-Encoding", "chunked"}, {"Content-Length", "5"}},
         Fields{{"Transfer-Encoding", "gzip"}},
         Fields{{"Transfer-Encoding", "gzip, chunked"}},

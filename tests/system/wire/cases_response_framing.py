@@ -28,6 +28,12 @@ def bad_coding(id, *lines, **kwargs):
     return bad_response(id, CODING, (raw_response(*lines, body=b"2\r\nok\r\n" + END), CLOSE), **kwargs)
 
 
+def repeated_framing(id, source, line, body):
+    """The response has `line` twice. Other proxies may reject it."""
+    return relayed(id, source, raw_response(line, line, body=body), body=b"ok", closes=False, reuses_upstream=False,
+                   level=STRICT, alternatives=(Expect(), Expect(status=(502,))))
+
+
 def valid_chunks(id, body, decoded=b"ok", **kwargs):
     return relayed(id, "RFC 9112 §7.1", raw_response(TE, body=body), body=decoded, closes=False, reuses_upstream=True,
                    **kwargs)
@@ -60,7 +66,7 @@ CASES = [
             body=b"0123456789abcdef" * 65_536),
     relayed("response-like-a-response", "RFC 9112 §6.3", sized_response(STRAY), body=STRAY, closes=False),
     bad_length("response-length-list-of-equal-values", b"2, 2", level=STRICT, allow_repair=True),
-    bad_length("response-length-two-equal-lines", b"2", b"2", level=STRICT, allow_repair=True),
+    repeated_framing("response-length-two-equal-lines", "RFC 9110 §8.6", b"Content-Length: 2", b"ok"),
     bad_length("response-length-list", b"2, 3"),
     bad_length("response-length-two-lines", b"2", b"3"),
     bad_length("response-length-plus", b"+2"),
@@ -86,7 +92,7 @@ CASES = [
     bad_coding("response-coding-chunked-then-gzip", "Transfer-Encoding: chunked, gzip", level=STRICT,
                allow_repair=True),
     bad_coding("response-coding-twice", "Transfer-Encoding: chunked, chunked", level=STRICT, allow_repair=True),
-    bad_coding("response-coding-two-lines", TE, TE, level=STRICT, allow_repair=True),
+    repeated_framing("response-coding-two-lines", CODING, TE, b"2\r\nok\r\n" + END),
     bad_coding("response-coding-identity", "Transfer-Encoding: identity", level=STRICT, allow_repair=True),
     bad_coding("response-coding-unknown", "Transfer-Encoding: cow", level=STRICT, allow_repair=True),
     bad_coding("response-coding-xchunked", "Transfer-Encoding: xchunked", level=STRICT, allow_repair=True),
