@@ -126,7 +126,8 @@ Task<Result<void, core::Failure>> UpstreamRequest::connect(OnRefused on_refused)
         const bool may_be_http2 = !connection_->reused() && !connection_->is_http2();
         const auto* remedy =
             connection_->server().is_https() ? "set protocol: auto" : "use an h2c:// URL or set protocol: http2";
-        const auto hint = may_be_http2 ? fmt::format("; if it accepts only HTTP/2, {}", remedy) : "";
+        auto hint = may_be_http2 ? fmt::format("; if it accepts only HTTP/2, {}", remedy) : "";
+        if (may_be_http2) hint += upstream::protocol_hint(connection_->peer());
         connection_.reset();
         const bool retry = co_await restart_.back_off();
         if (!retry) co_return fail_unsent(fmt::format("{}: the server {}{}", server, reason, hint));
@@ -328,6 +329,7 @@ Task<core::Failure> UpstreamRequest::fail_without_response(codec::StreamError er
 }
 
 core::Failure UpstreamRequest::fail(const codec::StreamError& error) {
+    if (stream().is_http_server()) connection_->peer().record_response();
     if (!is_abandoned_ && !request_.process.draining) {
         auto message =
             fmt::format("{}: {}", connection_->peer_name(), codec::describe_response_error(error.kind, stream()));
@@ -341,6 +343,9 @@ core::Failure UpstreamRequest::fail(const codec::StreamError& error) {
         if (error.kind == ErrorKind::closed && connection_->is_http2() &&
             request_.upstream().protocol == base::Protocol::automatic)
             message += "; if this happens at restarts, make the HTTP/2 server send GOAWAY, or set protocol: http1";
+        const auto hint = upstream::protocol_hint(connection_->peer());
+        if (!hint.empty() && message.ends_with('.')) message.pop_back();
+        message += hint;
         log_upstream_failure(request_, request_.route.upstream, error.kind, message);
     }
     using Cause = core::Failure::Cause;

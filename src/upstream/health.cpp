@@ -30,6 +30,12 @@ std::string peer_name(const base::Endpoint& server, const Peer& peer) {
     return peer.address().empty() ? server_name(server) : fmt::format("{} ({})", server.authority, peer.address());
 }
 
+std::string_view protocol_hint(const Peer& peer) {
+    if (peer.has_responded()) return {};
+    return "; the server has not sent any HTTP response yet, so check that it is an HTTP server and not, for example, "
+           "PHP-FPM";
+}
+
 Health::Health(std::size_t servers, base::Ejection ejection, std::unique_ptr<HealthObserver> observer)
     : ejection_(ejection), observer_(std::move(observer)) {
     for (std::size_t server = 0; server < servers; ++server) peers_.push_back(std::make_shared<Peer>(server, ""));
@@ -75,6 +81,7 @@ bool Health::admit(Peer& peer, clock::time_point now) {
 }
 
 void Health::report_success(Peer& peer) {
+    peer.record_response();
     if (peer.failures_.load(std::memory_order_relaxed) == 0) return;
     const std::lock_guard lock(mutex_);
     peer.failures_.store(0, std::memory_order_relaxed);

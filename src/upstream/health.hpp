@@ -37,6 +37,12 @@ class Peer {
     /// Returns when a handoff last found that the peer had read the first byte of a request.
     std::chrono::steady_clock::time_point last_read() const { return last_read_.load(std::memory_order_relaxed); }
     void record_read(std::chrono::steady_clock::time_point now) { last_read_.store(now, std::memory_order_relaxed); }
+    /// Returns true if the peer has sent an HTTP response to a request or a health check.
+    bool has_responded() const { return has_responded_.load(std::memory_order_relaxed); }
+    void record_response() {
+        // Without the check, every response would write to a cache line that all threads read.
+        if (!has_responded()) has_responded_.store(true, std::memory_order_relaxed);
+    }
 
  private:
     friend class Health;
@@ -44,6 +50,7 @@ class Peer {
     std::string address_;
     std::atomic<bool> removed_ = false;
     std::atomic<bool> down_ = false;
+    std::atomic<bool> has_responded_ = false;
     std::atomic<std::chrono::steady_clock::rep> ejected_until_ = 0;  ///< 0 if the peer is not ejected.
     std::atomic<unsigned> failures_ = 0;                             ///< Consecutive failures.
     std::atomic<std::uint64_t> down_count_ = 0;
@@ -57,6 +64,9 @@ class Peer {
 std::string server_name(const base::Endpoint& server);
 /// Returns the name of a peer of `server` in logs, such as "payments:9000 (10.0.0.5)".
 std::string peer_name(const base::Endpoint& server, const Peer& peer);
+/// Returns the text that follows the description of a failed request to `peer`. It suggests that the peer is not an
+/// HTTP server, and is empty if the peer has ever responded.
+std::string_view protocol_hint(const Peer& peer);
 
 enum class ServerChange : std::uint8_t {
     added,      ///< The peer is new. This is not reported for the initial peers.

@@ -26,7 +26,7 @@ using CheckResult = Result<void, Error>;
 constexpr std::chrono::seconds max_lookup_time{30};
 
 /// Sends one check. `status` receives the status of the response, and is unchanged if there is none.
-Task<CheckResult> check_once(Connector& connector, const Peer& peer, const HealthCheckOptions& options,
+Task<CheckResult> check_once(Connector& connector, Peer& peer, const HealthCheckOptions& options,
                              std::chrono::milliseconds timeout, int& status) {
     const base::Endpoint& server = options.servers[peer.server()];
     // The attempt ends before the whole check does, so that the error can name the step, such as the DNS lookup.
@@ -50,7 +50,13 @@ Task<CheckResult> check_once(Connector& connector, const Peer& peer, const Healt
     }
     const auto response = co_await codec::fetch(*request, head, "", limits, &status);
     if (!is_http2) connection.stream().close();  // NOLINT(bugprone-use-after-move): only HTTP/2 takes the connection
-    if (!response) co_return Error{codec::describe_response_error(response.error().kind, *request)};
+    if (request->is_http_server()) peer.record_response();
+    if (!response) {
+        // An HTTP server that is still starting often exceeds the short timeout of a check.
+        const auto kind = response.error().kind;
+        const auto hint = kind == codec::StreamError::Kind::timeout ? "" : protocol_hint(peer);
+        co_return Error{codec::describe_response_error(kind, *request).append(hint)};
+    }
     if (response->head.status >= 400) co_return Error{fmt::format("status {}", response->head.status)};
     co_return CheckResult();
 }

@@ -138,7 +138,9 @@ TEST_CASE("failed health checks mark a server down, and 2xx or 3xx responses mar
     const auto failure =
         GENERATE(Case{"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n", "status 503"},
                  Case{"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n", "status 404"},
-                 Case{"SSH-2.0-OpenSSH_9.2\r\n", "the response is malformed"},
+                 Case{"SSH-2.0-OpenSSH_9.2\r\n",
+                      "the response is malformed; the server has not sent any HTTP response yet, so check that it is "
+                      "an HTTP server and not, for example, PHP-FPM"},
                  Case{"HTTP/1.1 200 OK\r\nContent-Length: 5, 6\r\n\r\nhello!", "the response is malformed"},
                  Case{"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n", "the response is malformed"},
                  Case{"HTTP/1.1 200 OK\r\nX: ", "the response is incomplete"}, Case{"", "the response timed out"});

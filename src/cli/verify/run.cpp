@@ -8,6 +8,7 @@
 #include <deque>
 #include <functional>
 #include <map>
+#include <set>
 
 #include "async/with_timeout.hpp"
 #include "base/clock.hpp"
@@ -122,8 +123,12 @@ class Sender {
         auto response =
             wait_for(async::with_timeout(remaining, fetch_once(*opened, request, {timeout_, timeout_, 64U << 20})));
         connection.stream().close();
-        if (!response) return Error{"It may have executed, but the response timed out"};
-        return std::move(*response);
+        if (opened->is_http_server()) http_servers_.emplace(request.server.host, request.server.port);
+        if (response && *response) return std::move(*response);
+        auto error = response ? response->error() : Error{"It may have executed, but the response timed out"};
+        if (!http_servers_.contains({request.server.host, request.server.port}))
+            error.message += fmt::format(".\nThe server has not sent any HTTP response, so {}", protocol_advice);
+        return error;
     }
 
     template <class T>
@@ -149,6 +154,8 @@ class Sender {
     upstream::Connector connector_;
     /// The addresses of each host and port. The first one receives the next request.
     std::map<std::pair<std::string, std::uint16_t>, std::deque<Address>> addresses_;
+    /// The hosts and ports that have sent an HTTP response.
+    std::set<std::pair<std::string, std::uint16_t>> http_servers_;
     std::string last_address_;
 };
 
@@ -163,11 +170,14 @@ class Checks {
             if (!count) return report(count_command_failed(count.error()));
             count_ = *count;
         }
-        return report(
-            send("The first request", plan_.first, Role::new_operation, [&](auto subject, const auto& response) {
-                first_ = response;
-                return check_first(subject, response);
-            }));
+        const auto check = [&](auto subject, const auto& response) {
+            first_ = response;
+            auto verdict = check_first(subject, response);
+            if (reports_failed_upstream(response))
+                verdict.advice += fmt::format("\nIf the service has never responded, {}.", protocol_advice);
+            return verdict;
+        };
+        return report(send("The first request", plan_.first, Role::new_operation, check));
     }
 
     bool retries() {

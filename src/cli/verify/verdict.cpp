@@ -144,6 +144,8 @@ std::string causes_of_refused_retry(const Response& response) {
 
 }  // namespace
 
+bool reports_failed_upstream(const Response& response) { return problem_of(response) == ProblemKind::upstream_failed; }
+
 Verdict check_first(std::string_view subject, const Response& response) {
     if (is_replay(response)) {
         return failure(subject, "received a replay, although its key is new",

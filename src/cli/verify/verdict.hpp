@@ -23,6 +23,12 @@ struct Verdict {
     bool passed() const { return kind == Kind::passed; }
 };
 
+/// The advice for a server that has not sent any HTTP response.
+inline constexpr std::string_view protocol_advice = "check that it is an HTTP server and not, for example, PHP-FPM";
+
+/// Returns true if Oncegate reports that the service closed the connection or sent an invalid response.
+bool reports_failed_upstream(const Response& response);
+
 /// Passes a 2xx that is not a replay.
 Verdict check_first(std::string_view subject, const Response& response);
 
