@@ -132,6 +132,28 @@ class Recipes(ProxyCommandCase):
             self.assertEqual(attempts(self.with_defaults(upstream)), ["402", result, result, "402 true"])
             self.assertEqual(attempts(self.with_recipe(upstream, "402 challenges")), ["402", "201", "201 true", "409"])
 
+    def test_request_executes_with_a_corrected_precondition(self):
+        def attempts(proxy):
+            return [curl(url(proxy), "-H", f"If-Match:{tag}") for tag in ("", '"old"', '"new"', '"new"')]
+
+        upstream = self.upstream(
+            lambda request: response_bytes({None: 428, '"old"': 412, '"new"': 200}[request.get("If-Match")]))
+        self.assertEqual(attempts(self.with_defaults(upstream)), ["428"] + ["428 true"] * 3)
+        self.assertEqual(attempts(self.with_recipe(upstream, "Corrected preconditions")),
+                         ["428", "412", "200", "200 true"])
+
+    def test_client_that_repeats_its_request_after_202_receives_the_result(self):
+        def attempts(start):
+            upstream = self.upstream(response_bytes(200))
+            for _ in range(2):
+                upstream.respond_once(response_bytes(202))
+            proxy = start(upstream)
+            return [curl(url(proxy)) for _ in range(4)], upstream.hits()
+
+        self.assertEqual(attempts(self.with_defaults), (["202"] + ["202 true"] * 3, 1))
+        self.assertEqual(attempts(lambda upstream: self.with_recipe(upstream, "Polling after 202")),
+                         (["202", "202", "200", "200 true"], 3))
+
     def test_upload_with_one_key_succeeds_if_only_its_creation_is_protected(self):
         def upload(proxy):
             return tus.call("client", url(proxy), 100_000, {"Idempotency-Key": KEY})
