@@ -23,6 +23,7 @@ server:
     #     client_auth: required                # none (default) | optional | required
   threads: 0                                   # 0: one per usable CPU; with PostgreSQL, at most 8 by default
   trusted_proxies: []                          # whose forwarding headers to trust: [10.0.0.0/8, "fd00::/8", unix]
+  errors: problem                              # content type of Oncegate's errors: problem | json (application/json)
   limits:
     request_head: 64KiB                        # a larger request line and headers get 431
     request_body: 1GiB                         # a larger body gets 413

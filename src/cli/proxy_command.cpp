@@ -487,6 +487,7 @@ constexpr const char* proxy_footer = R"(Examples:
   oncegate proxy --to http://127.0.0.1:3000
   oncegate proxy --to http://127.0.0.1:3000 --label order=json:/order_id --set 'routes[0].idempotency.ttl=72h'
   oncegate proxy --to http://127.0.0.1:3000 --identify '/api/v1/user#/id'
+  oncegate proxy --to http://127.0.0.1:8055 --set server.errors=json
   oncegate proxy --to http://127.0.0.1:3000 --observe
   oncegate proxy --to http://127.0.0.1:3000 --receipts /payments
   oncegate proxy --to http://app:3000 --listen 0.0.0.0:8080 --name orders --store postgresql://oncegate@db/oncegate

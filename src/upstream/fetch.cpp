@@ -54,7 +54,9 @@ Task<Result<codec::BufferedResponse, FetchError>> fetch(Pool& pool, http::Reques
             if (is_repetition) continue;
         }
         connection->report_failure();
-        co_return FetchError{kind, fmt::format("{}: {}", peer, codec::describe_response_error(kind, stream))};
+        if (stream.is_http_server()) connection->peer().record_response();
+        co_return FetchError{kind, fmt::format("{}: {}{}", peer, codec::describe_response_error(kind, stream),
+                                               protocol_hint(connection->peer()))};
     }
 }
 

@@ -351,6 +351,7 @@ void check_template(const Section& section, Diagnostics& errors, const ErrorTemp
 void read_errors(const Node& node, Diagnostics& errors, Policy& policy) {
     policy.errors.clear();
     if (node.kind == Node::Kind::scalar) {
+        if (node.text == "json") return errors.add(node, "'json' applies to all routes; set it in server.errors");
         if (node.text != "problem") errors.add(node, "must be 'problem' or a mapping of problem types to templates");
         return;
     }
