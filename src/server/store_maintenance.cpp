@@ -3,15 +3,12 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <boost/json/object.hpp>
-#include <boost/json/serialize.hpp>
 #include <utility>
 
 #include "base/random_delay.hpp"
 #include "core/credentials/binding.hpp"
 #include "core/record/cause.hpp"
 #include "store/citus/placement.hpp"
-#include "telemetry/logged_labels.hpp"
 
 namespace oncegate::server {
 namespace {
@@ -72,18 +69,16 @@ StoreMaintenance::StoreMaintenance(const config::Config& config, const store::Da
       is_sqlite_(config.store.url.starts_with("sqlite:")),
       metrics_(process.metrics),
       log_(process.log),
-      log_ids_(process.log_ids),
       budget_(process.budget),
       storage_(storage),
-      ownerless_log_(process) {
+      record_log_(process) {
     apply_config(config);
 }
 
 void StoreMaintenance::apply_config(const config::Config& config) {
     reap_grace_ = reap_grace(config);
     max_size_ = config.store.max_size;
-    logs_labels_ = telemetry::logs_labels(config.log);
-    ownerless_log_.apply_config(config.log);
+    record_log_.apply_config(config.log);
 }
 
 void StoreMaintenance::start(async::Services& services, store::Store& requests, store::Store& maintenance) {
@@ -112,7 +107,7 @@ Task<void> StoreMaintenance::after_probe(bool is_available, store::Store& reques
     // The time includes the pause until the next probe, so that the stagger is not over when the store is available.
     if (!is_available) schedule_.unavailable_at = Clock::now() + 2 * store_poll_interval;
     is_available_ = is_available;
-    ownerless_log_.write_some();
+    record_log_.write_some();
 }
 
 Task<void> StoreMaintenance::find_previous_owners(store::Store& store) {
@@ -135,7 +130,7 @@ Task<std::set<core::OwnerToken>> StoreMaintenance::report_lost_owners(store::Sto
             if (!owners.insert(record.owner).second || has_no_owner(record) || expired_owners_.contains(record.owner))
                 continue;
             ++added;
-            ownerless_log_.add(record);
+            record_log_.add_ownerless(record);
         }
         query.cursor = std::move(page->next);
     } while (!query.cursor.empty() && Clock::now() < deadline);
@@ -283,21 +278,12 @@ Task<async::NextStep> StoreMaintenance::expire_records(store::Store& store) {
         co_return reap_retry_delay;
     }
     metrics_.reaped += reaped->records;
-    for (const auto& expired : reaped->dead_letters) report_expiry(expired);
+    for (const auto& expired : reaped->dead_letters) record_log_.write_expiry(expired);
     // While the leader's row is locked, any instance expires records, and continues for as long as it finds some.
     is_leader_ = reaped->is_leader || reaped->more;
     if (is_idle() && reaped->records == 0 && !reaped->more) co_return idle_expiry_interval;
     const store::Reaped average{reaped->records / partitions, reaped->more};
     co_return expiry_delay(average, Clock::now() - started, interval);
-}
-
-void StoreMaintenance::report_expiry(const store::ExpiredDeadLetter& expired) {
-    boost::json::object line{{"key_hash", log_ids_.encode_record(expired.id)}, {"route", expired.route}};
-    if (const auto summary = logs_labels_ ? core::decode_summary(expired.summary) : std::nullopt) {
-        auto& labels = line["labels"].emplace_object();
-        for (const auto& label : summary->labels) labels[label.name] = label.value;
-    }
-    log_.warning("dead letter expired without being delivered " + boost::json::serialize(line));
 }
 
 }  // namespace oncegate::server

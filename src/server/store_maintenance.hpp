@@ -11,7 +11,7 @@
 #include "async/services.hpp"
 #include "idempotency/limits/storage_budget.hpp"
 #include "proxy/process_context.hpp"
-#include "server/ownerless_log.hpp"
+#include "server/record_log.hpp"
 #include "store/backend.hpp"
 #include "store/maintenance_schedule.hpp"
 
@@ -55,14 +55,11 @@ class StoreMaintenance {
     void update_storage();
     void report_disk_space(const store::RecordCounts& counts);
     Task<async::NextStep> expire_records(store::Store& store);
-    void report_expiry(const store::ExpiredDeadLetter& expired);
 
     const store::Database& database_;
     const bool is_sqlite_;
     telemetry::Metrics& metrics_;
     telemetry::Logger& log_;
-    const core::LogIdCodec& log_ids_;
-    std::atomic<bool> logs_labels_;
     async::Budget& budget_;
     idempotency::StorageBudget& storage_;
     std::atomic<std::uint64_t> max_size_;
@@ -81,7 +78,7 @@ class StoreMaintenance {
     std::uint64_t unknown_count_ = 0;             ///< The blocked keys and dead letters in the last count.
     std::set<core::OwnerToken> previous_owners_;  ///< Constant after the workers have started.
     std::set<core::OwnerToken> expired_owners_;   ///< As last logged.
-    OwnerlessLog ownerless_log_;
+    RecordLog record_log_;
 
     // The size.
     async::Account reported_storage_{budget_, async::ClientId()};  ///< Shows the total of `storage_` in `budget_`.

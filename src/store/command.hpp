@@ -203,6 +203,7 @@ inline constexpr milliseconds needed_lock_retention{3'600'000};
 struct ExpiredDeadLetter {
     RecordId id{};
     std::string route;
+    std::int64_t created_ms = 0;
     std::string summary;  ///< Record::summary.
 };
 

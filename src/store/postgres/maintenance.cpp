@@ -155,7 +155,8 @@ Task<StoreResult<std::size_t>> delete_records(QueryRunner& database, std::span<c
     const auto results = co_await database.execute(std::move(transaction));
     if (!results) co_return results.error();
     if (ids.empty()) co_return finished;
-    for (auto row : pg_rows((*results)[1])) reaped.dead_letters.push_back({row.full_id(), row.text(), row.text()});
+    for (auto row : pg_rows((*results)[1]))
+        reaped.dead_letters.push_back({row.full_id(), row.text(), row.integer(), row.text()});
     reaped.records += row_count((*results)[2]) + row_count((*results)[3]);
     co_return finished;
 }

@@ -527,7 +527,7 @@ class SqliteCall {
             bytes += row_bytes;
             ++reaped.records;
             if (row.has_request && !row.is_queued)
-                reaped.dead_letters.push_back({row.id, row.stored.route, row.stored.summary});
+                reaped.dead_letters.push_back({row.id, row.stored.route, row.stored.created_ms, row.stored.summary});
         }
         reaped.more = expired->size() == limit;
         return reaped;

@@ -152,9 +152,10 @@ class Expiry(DeadLetterCase):
         proxy.stop()
         self.age_store(31)
         proxy.restart()
-        line = next(line for line in proxy.assert_logged("dead letter expired").splitlines() if "letter expired" in line)
-        self.assertIn(record["key_hash"], line)
-        self.assertIn('"labels":{"event":"0-1"}', line.replace('\\"', '"'))
+        line, = (line for line in proxy.assert_logged("dead letter expired").splitlines() if "letter expired" in line)
+        self.assertEqual(json.loads(line)["record"],
+                         {name: record[name] for name in ("key_hash", "route", "created_at", "labels")})
+        self.assertEqual(record["labels"], {"event": "0-1"})
 
     @pytest.mark.ci
     def test_object_keeps_its_sequence_value_while_it_has_a_dead_letter(self):
