@@ -45,7 +45,7 @@ bool consume_form(std::string_view& text, std::string_view form) {
     return true;
 }
 
-/// A date, an optional time of day with optional seconds, and the text that follows them.
+/// A date, an optional time of day of any precision, and the text that follows them.
 struct DatedText {
     std::string_view local_time;
     std::string_view rest;
@@ -54,8 +54,9 @@ struct DatedText {
 std::optional<DatedText> split_dated_text(std::string_view text) {
     auto rest = text;
     if (!consume_form(rest, "0000-00-00")) return std::nullopt;
-    const bool has_time = consume_form(rest, "T00:00") || consume_form(rest, "t00:00") || consume_form(rest, " 00:00");
-    if (has_time && consume_form(rest, ":00") && consume_form(rest, ".0")) base::take_while(rest, base::is_digit);
+    const bool has_hour = consume_form(rest, "T00") || consume_form(rest, "t00") || consume_form(rest, " 00");
+    if (has_hour && consume_form(rest, ":00") && consume_form(rest, ":00") && consume_form(rest, ".0"))
+        base::take_while(rest, base::is_digit);
     return DatedText{text.substr(0, text.size() - rest.size()), rest};
 }
 

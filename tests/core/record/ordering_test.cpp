@@ -125,8 +125,8 @@ TEST_CASE("the default time formats of Ruby, Go and Java are read as instants") 
 }
 
 TEST_CASE("only a date with an optional 24-hour time and UTC is compared as bytes") {
-    for (const std::string text : {"2027-10-31", "2027-10-31 UTC", "2027-10-31T02:59", "2027-10-31 02:59:00.123456",
-                                   "2027-10-31 02:59:00 UTC"}) {
+    for (const std::string text : {"2027-10-31", "2027-10-31 UTC", "2027-10-31 02", "2027-10-31T02:59",
+                                   "2027-10-31 02:59:00.123456", "2027-10-31 02:59:00 UTC"}) {
         CHECK(sequence('"' + text + '"') == text);
         CHECK_FALSE(sequence_key("1", '"' + text + '"').has_unknown_format);
     }

@@ -126,7 +126,9 @@ TEST_CASE("a takeover fails if a dead letter was created or removed since the re
         message.apply(was_dead_letter ? message.redelivery() : mark);
     }
     message.sut->advance(1s);
-    CHECK(require_existing(message.client.claim(takeover)).expires_ms > before.expires_ms);
+    const auto after = require_existing(message.client.claim(takeover));
+    CHECK(after.lease_until_ms > before.lease_until_ms);
+    CHECK((was_dead_letter ? after.expires_ms < before.expires_ms : after.expires_ms > before.expires_ms));
 }
 
 TEST_CASE("a postponement does not change the record") {

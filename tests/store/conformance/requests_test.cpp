@@ -143,7 +143,7 @@ TEST_CASE("reusing an expired key replaces its stored request and delivery statu
     sut->advance(1h);
     REQUIRE(client.execute(all_due).size() == 1);
     if (GENERATE(true, false)) dead_letter(client, make_id(1));
-    sut->advance(6h);
+    sut->advance(31 * 24h);
     const auto claimed = require_claimed(client.claim(with_request(make_claim(make_id(1), "another request"), "new")));
 
     const auto status = client.execute(FindRequest{make_id(1)});

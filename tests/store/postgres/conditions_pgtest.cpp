@@ -165,7 +165,7 @@ std::vector<Write> record_writes() {
          "update records, return",
          unless_finished({
              applied().leaving("records", "owner = 'new' AND attempt = 3 AND expires_ms = 6700"),
-             applied(set_record("expires_ms = 9000")).leaving("records", "expires_ms = 9000"),
+             applied(set_record("expires_ms = 9000")).leaving("records", "expires_ms = 9001"),
              rejected(next_owner),
              rejected_after_waiting(next_owner),
              rejected(set_record("lease_until_ms = 999")),
@@ -209,7 +209,7 @@ std::vector<Write> record_writes() {
          fenced({
              rejected(set_state("unknown")),
              applied().leaving("records", "lease_until_ms = 1700 AND expires_ms = 6700"),
-             applied(set_record("expires_ms = 9000")).leaving("records", "expires_ms = 9000"),
+             applied(set_record("expires_ms = 9000")).leaving("records", "expires_ms = 9001"),
          })},
         {make_query(Sql::put_chunk, key, owner, attempt, 1, bytes), "", "insert chunks, return",
          fenced({

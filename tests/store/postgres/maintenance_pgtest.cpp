@@ -81,8 +81,10 @@ TEST_CASE("no chunks or stored requests remain after their record ends") {
         CHECK(require_claimed(client.claim(make_claim(claim.id))).after_expiry);
     }
     SECTION("expiry, with or without a tombstone") {
-        if (GENERATE(false, true))
+        if (GENERATE(false, true)) {
             client.execute(store::Reschedule{claim.id, {}, {std::nullopt, make_cause("dead letter")}});
+            db.sut->advance(30 * 24h);
+        }
         db.sut->advance(GENERATE(1h, 3h));
         CHECK(reap_all(client) == 1);
     }
