@@ -103,6 +103,7 @@ class MissingLength(SystemCase):
                 self.assertEqual(proxy.request(*request).status, 201)
                 self.assertEqual(app.requests[-1].all("Content-Length"), [])
 
+    @pytest.mark.full
     @pytest.mark.needs("node")
     def test_express_and_fastify_execute_once_and_their_errors_after_a_commit_stay_recorded(self):
         self.upstream_protocol = "http1"

@@ -70,6 +70,13 @@ class OtherProtocols(RunsVerify, SystemCase):
         _, proxy = self.setup_pair(CLOSE, upstreams={"app": {"health": {"path": "/health", "interval": "200ms"}}})
         proxy.assert_logged(HINT)
 
+    def test_a_failed_authorization_request_gives_the_hint(self):
+        config = self.config(self.upstream())
+        config["routes"][0]["authorize"] = {"url": f"http://127.0.0.1:{self.upstream(CLOSE).port}/auth"}
+        proxy = self.proxy(config)
+        self.assert_problem(proxy.post("k"), "upstream-unreachable")
+        proxy.assert_log_matches(f"authorization request .*{HINT}")
+
     def test_a_server_that_has_responded_causes_no_hint(self):
         malformed = b"HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n"
         for first in ((response_bytes(404),), (malformed,), (b"HTTP/1.1 103 Early Hints\r\n\r\n", CLOSE)):

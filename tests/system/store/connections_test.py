@@ -228,6 +228,7 @@ class OneSlotForTwoThreads(FleetCase):
         proxy.assert_log_matches(REMEDIES)
         self.assertEqual(proxy.admin("/readyz").status, 200)
 
+    @pytest.mark.full
     def test_all_payments_succeed_after_a_refusal_by_supavisor(self):
         for message in SUPAVISOR_REFUSALS:
             with self.subTest(message):
