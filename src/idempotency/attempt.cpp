@@ -3,8 +3,8 @@
 #include <fmt/format.h>
 
 #include "core/credentials/binding.hpp"
+#include "core/delivery/retry_schedule.hpp"
 #include "core/record/redirect.hpp"
-#include "core/record/retry_schedule.hpp"
 #include "idempotency/store_call.hpp"
 #include "proxy/upstream_request.hpp"
 #include "upstream/health.hpp"

@@ -4,12 +4,12 @@
 
 #include "config/units.hpp"
 #include "core/credentials/verified_caller.hpp"
+#include "core/delivery/retry_schedule.hpp"
 #include "core/key/key.hpp"
 #include "core/policy/grpc.hpp"
 #include "core/record/block.hpp"
 #include "core/record/guard.hpp"
 #include "core/record/places.hpp"
-#include "core/record/retry_schedule.hpp"
 #include "core/record/summary.hpp"
 #include "http/content_coding.hpp"
 #include "http/field_values.hpp"

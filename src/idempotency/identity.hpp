@@ -4,8 +4,8 @@
 
 #include "base/jwt/token_cache.hpp"
 #include "core/credentials/binding.hpp"
+#include "core/delivery/ordering.hpp"
 #include "core/key/spelling.hpp"
-#include "core/record/ordering.hpp"
 #include "core/record/record.hpp"
 #include "core/record/scope_limit.hpp"
 #include "idempotency/reply.hpp"

@@ -5,8 +5,8 @@
 #include <algorithm>
 
 #include "base/text/ascii.hpp"
+#include "core/delivery/retry_schedule.hpp"
 #include "core/key/canonical.hpp"
-#include "core/record/retry_schedule.hpp"
 #include "routing/relations.hpp"
 
 namespace oncegate::routing {

@@ -7,7 +7,7 @@
 #include "base/text/ascii.hpp"
 #include "config/load/sections.hpp"
 #include "config/units.hpp"
-#include "core/record/retry_schedule.hpp"
+#include "core/delivery/retry_schedule.hpp"
 #include "http/target.hpp"
 #include "routing/overlap.hpp"
 #include "routing/record_identity.hpp"

@@ -12,7 +12,7 @@
 #include <variant>
 #include <vector>
 
-#include "core/record/entity_queue.hpp"
+#include "core/delivery/entity_queue.hpp"
 #include "core/record/scope.hpp"
 #include "store/operation.hpp"
 
@@ -101,7 +101,7 @@ struct FindAdjacentRequests {
 /// delivered. It is held whenever the record that last acquired it is in flight, which includes later attempts.
 struct LockEntity {
     RecordId entity{};
-    /// The message's sort key within its entity. Keys are compared byte by byte (see core/record/ordering).
+    /// The message's sort key within its entity. Keys are compared byte by byte (see core/delivery/ordering).
     std::string sequence;
     RecordId id{};  ///< The in-flight record that requests the lock.
     milliseconds retention{86'400'000};

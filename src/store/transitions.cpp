@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
+#include "core/delivery/dead_letter.hpp"
 #include "core/record/cause.hpp"
-#include "core/record/dead_letter.hpp"
 #include "store/record_codec.hpp"
 
 namespace oncegate::store {

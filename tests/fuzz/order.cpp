@@ -4,7 +4,7 @@
 #include <string>
 
 #include "base/json/document.hpp"
-#include "core/record/ordering.hpp"
+#include "core/delivery/ordering.hpp"
 #include "fuzz.hpp"
 
 namespace {

@@ -5,8 +5,8 @@
 
 #include "admin/records/lookup.hpp"
 #include "core/credentials/binding.hpp"
-#include "core/record/dead_letter.hpp"
-#include "core/record/retry_schedule.hpp"
+#include "core/delivery/dead_letter.hpp"
+#include "core/delivery/retry_schedule.hpp"
 #include "routing/selection.hpp"
 
 namespace oncegate::admin {

@@ -14,7 +14,7 @@
 #include "admin/records/lookup.hpp"
 #include "admin/records/routes.hpp"
 #include "admin/records/supplied_response.hpp"
-#include "core/record/dead_letter.hpp"
+#include "core/delivery/dead_letter.hpp"
 #include "core/record/owner_token.hpp"
 #include "idempotency/claim.hpp"
 #include "idempotency/conflict/guard_removal.hpp"

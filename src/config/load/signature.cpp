@@ -5,8 +5,8 @@
 
 #include "base/text/ascii.hpp"
 #include "config/load/sections.hpp"
+#include "core/delivery/retry_schedule.hpp"
 #include "core/key/key.hpp"
-#include "core/record/retry_schedule.hpp"
 
 namespace oncegate::config {
 

@@ -6,9 +6,9 @@
 #include <array>
 
 #include "config/policy/statuses.hpp"
+#include "core/delivery/retry_schedule.hpp"
 #include "core/key/syntax.hpp"
 #include "core/policy/presets.hpp"
-#include "core/record/retry_schedule.hpp"
 
 namespace oncegate::config {
 

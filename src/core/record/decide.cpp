@@ -1,7 +1,7 @@
 #include "core/record/decide.hpp"
 
+#include "core/delivery/retry_schedule.hpp"
 #include "core/record/cause.hpp"
-#include "core/record/retry_schedule.hpp"
 
 namespace oncegate::core {
 

@@ -3,10 +3,10 @@
 #include <algorithm>
 
 #include "core/credentials/binding.hpp"
+#include "core/delivery/retry_schedule.hpp"
 #include "core/record/decide.hpp"
 #include "core/record/guard.hpp"
 #include "core/record/redirect.hpp"
-#include "core/record/retry_schedule.hpp"
 
 namespace oncegate::core {
 

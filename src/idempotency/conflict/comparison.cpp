@@ -3,8 +3,8 @@
 #include <fmt/format.h>
 
 #include "core/credentials/names.hpp"
+#include "core/delivery/retry_schedule.hpp"
 #include "core/key/canonical.hpp"
-#include "core/record/retry_schedule.hpp"
 
 namespace oncegate::idempotency {
 

@@ -3,9 +3,9 @@
 #include <fmt/format.h>
 
 #include "base/clock.hpp"
-#include "core/record/dead_letter.hpp"
-#include "core/record/ordering.hpp"
-#include "core/record/retry_schedule.hpp"
+#include "core/delivery/dead_letter.hpp"
+#include "core/delivery/ordering.hpp"
+#include "core/delivery/retry_schedule.hpp"
 #include "http/routing/rewrite.hpp"
 #include "idempotency/conflict/guard.hpp"
 #include "idempotency/late_response.hpp"

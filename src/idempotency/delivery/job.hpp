@@ -4,8 +4,8 @@
 #include <map>
 
 #include "async/semaphore.hpp"
-#include "core/record/entity_queue.hpp"
-#include "core/record/retry_schedule.hpp"
+#include "core/delivery/entity_queue.hpp"
+#include "core/delivery/retry_schedule.hpp"
 #include "idempotency/delivery/message.hpp"
 #include "idempotency/exchange.hpp"
 #include "store/record_codec.hpp"

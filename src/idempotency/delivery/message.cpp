@@ -3,9 +3,9 @@
 #include <fmt/format.h>
 
 #include "base/text/ascii.hpp"
+#include "core/delivery/dead_letter.hpp"
+#include "core/delivery/retry_schedule.hpp"
 #include "core/policy/grpc.hpp"
-#include "core/record/dead_letter.hpp"
-#include "core/record/retry_schedule.hpp"
 #include "http/field_values.hpp"
 #include "idempotency/store_call.hpp"
 #include "proxy/filters/signature_auth.hpp"

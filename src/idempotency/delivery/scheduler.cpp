@@ -2,9 +2,9 @@
 
 #include <fmt/format.h>
 
-#include "core/record/dead_letter.hpp"
+#include "core/delivery/dead_letter.hpp"
+#include "core/delivery/retry_schedule.hpp"
 #include "core/record/owner_token.hpp"
-#include "core/record/retry_schedule.hpp"
 
 namespace oncegate::idempotency {
 

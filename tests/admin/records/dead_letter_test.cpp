@@ -1,7 +1,7 @@
 // Tests listing, redelivering and deleting dead letters through the admin API.
 
 #include "admin/fixture.hpp"
-#include "core/record/retry_schedule.hpp"
+#include "core/delivery/retry_schedule.hpp"
 #include "support/catch.hpp"
 
 namespace records_dead_letter_test {

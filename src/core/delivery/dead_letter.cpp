@@ -1,9 +1,9 @@
-#include "core/record/dead_letter.hpp"
+#include "core/delivery/dead_letter.hpp"
 
 #include <algorithm>
 #include <array>
 
-#include "core/record/ordering.hpp"
+#include "core/delivery/ordering.hpp"
 
 namespace oncegate::core {
 

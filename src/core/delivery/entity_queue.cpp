@@ -1,4 +1,4 @@
-#include "core/record/entity_queue.hpp"
+#include "core/delivery/entity_queue.hpp"
 
 #include <algorithm>
 

@@ -1,4 +1,4 @@
-#include "core/record/retry_schedule.hpp"
+#include "core/delivery/retry_schedule.hpp"
 
 #include <algorithm>
 #include <cstdlib>

@@ -1,12 +1,12 @@
 // Tests the entity IDs and sort keys used for ordered delivery.
 
-#include "core/record/ordering.hpp"
+#include "core/delivery/ordering.hpp"
 
 #include <vector>
 
 #include "support/catch.hpp"
 
-namespace record_ordering_test {
+namespace delivery_ordering_test {
 
 using namespace oncegate::core;
 
@@ -185,4 +185,4 @@ TEST_CASE("the arrival time orders only messages with equal sequence values") {
         CHECK(arrival_sort_key("a", 1'800'000'000'000) < arrival_sort_key(greater, 0));
 }
 
-}  // namespace record_ordering_test
+}  // namespace delivery_ordering_test

@@ -1,10 +1,10 @@
 // Tests which of an entity's queued messages waits, and which one is made due.
 
-#include "core/record/entity_queue.hpp"
+#include "core/delivery/entity_queue.hpp"
 
 #include "support/catch.hpp"
 
-namespace record_entity_queue_test {
+namespace delivery_entity_queue_test {
 
 using namespace oncegate::core;
 using namespace std::chrono_literals;
@@ -69,4 +69,4 @@ TEST_CASE("a message that reaches the front of its queue loses its long delay") 
     CHECK(planned(later) == "4:30 3:30 1:0 ");
 }
 
-}  // namespace record_entity_queue_test
+}  // namespace delivery_entity_queue_test

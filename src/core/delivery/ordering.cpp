@@ -1,4 +1,4 @@
-#include "core/record/ordering.hpp"
+#include "core/delivery/ordering.hpp"
 
 #include <fmt/format.h>
 

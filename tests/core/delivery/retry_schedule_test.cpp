@@ -1,11 +1,11 @@
 // Tests the scheduling rules for background delivery.
 
-#include "core/record/retry_schedule.hpp"
+#include "core/delivery/retry_schedule.hpp"
 
 #include "core/record/decide.hpp"
 #include "support/catch.hpp"
 
-namespace record_retry_schedule_test {
+namespace delivery_retry_schedule_test {
 
 using namespace oncegate::core;
 using oncegate::http::SendState;
@@ -213,4 +213,4 @@ TEST_CASE("counted_attempts reverses dequeue_count_after") {
     }
 }
 
-}  // namespace record_retry_schedule_test
+}  // namespace delivery_retry_schedule_test

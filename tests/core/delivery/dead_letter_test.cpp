@@ -1,11 +1,11 @@
 // Tests when an ordered message becomes a dead letter early, and how a passed one is sent.
 
-#include "core/record/dead_letter.hpp"
+#include "core/delivery/dead_letter.hpp"
 
-#include "core/record/ordering.hpp"
+#include "core/delivery/ordering.hpp"
 #include "support/catch.hpp"
 
-namespace record_dead_letter_test {
+namespace delivery_dead_letter_test {
 
 using namespace oncegate::core;
 using namespace std::chrono_literals;
@@ -70,4 +70,4 @@ TEST_CASE("a message that is sent out of order acquires the lock, but cannot cha
     CHECK(lock_sort_key("5", 100) == arrival_sort_key("5", 100));
 }
 
-}  // namespace record_dead_letter_test
+}  // namespace delivery_dead_letter_test
