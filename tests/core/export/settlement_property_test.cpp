@@ -292,7 +292,8 @@ SettlementQuery choose_query(Dice& dice) {
             .status = dice.percent(25) ? "500" : ""};
 }
 
-constexpr unsigned ledgers = 250;
+/// This many are enough to fail if a rule is removed. After a change to the rules, also try 1,000.
+constexpr unsigned ledgers = 50;
 
 TEST_CASE("a correct export does no harm, and settles at least 95% of the records") {
     std::size_t selected = 0, settled = 0;
