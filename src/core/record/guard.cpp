@@ -76,7 +76,8 @@ std::shared_ptr<const StoredResponse> copied_redirect(const Policy& policy, cons
 }
 
 bool consults_holder(const Fingerprint& fingerprint, const Record& own) {
-    return differs_in_target(own.fingerprint, fingerprint);
+    // An expired key receives the same error whatever the request is.
+    return own.state != State::tombstone && differs_in_target(own.fingerprint, fingerprint);
 }
 
 bool may_be_undone(const Policy& policy, const Record& record) {

@@ -165,6 +165,8 @@ TEST_CASE("a request consults the holder if its own record has another target") 
     CHECK(consults_holder(fingerprint_of("/pay", "a"), own));
     CHECK_FALSE(consults_holder(fingerprint_of("/pay/", "a"), own));
     CHECK_FALSE(consults_holder(fingerprint_of("/pay/", "b"), own));
+    own.state = State::tombstone;
+    CHECK_FALSE(consults_holder(fingerprint_of("/pay", "a"), own));
 }
 
 TEST_CASE("the tokens of one subject share a guard if the path of their issuer differs") {
