@@ -12,6 +12,8 @@
 #include <thread>
 #include <vector>
 
+#include "base/text/ascii.hpp"
+
 namespace oncegate::base {
 
 namespace {
@@ -95,6 +97,17 @@ std::optional<std::size_t> read_cpu_quota(const std::string& directory, bool v2)
 }
 
 }  // namespace
+
+const std::string& host_name() {
+    static const auto name = [] {
+        std::array<char, 256> buffer{};
+        std::string text = ::gethostname(buffer.data(), buffer.size() - 1) == 0 ? buffer.data() : "";
+        std::ranges::replace_if(
+            text, [](char c) { return !is_visible(c); }, '?');
+        return text;
+    }();
+    return name;
+}
 
 std::optional<std::size_t> cgroup_cpu_quota(const std::string& root) {
     std::optional<std::size_t> lowest;

@@ -1,5 +1,5 @@
 #pragma once
-// Determines how many CPUs and how much memory the process can use.
+// Determines the host's name, and how many CPUs and how much memory the process can use.
 
 #include <cstddef>
 #include <cstdint>
@@ -7,6 +7,9 @@
 #include <string>
 
 namespace oncegate::base {
+
+/// Returns the name that the host had at the first call, with "?" for each byte that is not visible ASCII.
+const std::string& host_name();
 
 /// Returns the lowest CPU quota of the process's cgroup and its visible ancestors, rounded up to whole CPUs, or nullopt
 /// if there is none. Supports cgroup v1 and v2 (see cgroups(7)). `root` is prepended to each path that is read.

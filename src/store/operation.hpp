@@ -52,11 +52,14 @@ struct EndedAttempt {
     std::uint32_t attempt = 1;
     /// The attempt cannot have sent its request after this time. It changes if the owner renews an expired lease.
     std::int64_t lease_until_ms = 0;
-    friend bool operator==(const EndedAttempt&, const EndedAttempt&) = default;
+    std::string instance = {};  ///< See Record::instance. It does not identify the attempt.
+    friend bool operator==(const EndedAttempt& a, const EndedAttempt& b) {
+        return a.owner == b.owner && a.attempt == b.attempt && a.lease_until_ms == b.lease_until_ms;
+    }
 };
 
 inline EndedAttempt ended_attempt(const Record& record) {
-    return {record.owner, record.attempt, record.lease_until_ms};
+    return {record.owner, record.attempt, record.lease_until_ms, record.instance};
 }
 
 /// The failure of a store operation. If `certainty` is `uncertain`, the operation may have been applied.

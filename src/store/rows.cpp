@@ -62,6 +62,7 @@ void read_record_columns(RowReader& row, RecordRow& record) {
     if (const auto digest = row.bytes(); !digest.empty()) stored.caller = to_array<core::CallerDigest>(digest);
     stored.trace = read_trace(row.bytes());
     stored.summary = row.bytes();
+    stored.instance = row.bytes();
     record.is_queued = row.boolean();
     stored.awaits_delivery = row.boolean();
     record.chunks = row.count();

@@ -165,6 +165,7 @@ StoredRecord marked_unknown(StoredRecord row, const MarkUnknown& operation, std:
         row.owner = operation.restore_attempt->owner;
         row.attempt = operation.restore_attempt->attempt;
         row.lease_until_ms = operation.restore_attempt->lease_until_ms;
+        row.instance = operation.restore_attempt->instance;
     }
     row.expires_ms = operation.schedule ? scheduled_expiry(row, *operation.schedule)
                                         : std::max(expiry(row), keeps_expiry ? row.expires_ms : 0);
@@ -257,6 +258,7 @@ std::optional<Record> make_record(const RecordId& id, const StoredRecord& row, S
     record.cause = row.cause;
     record.awaits_delivery = row.awaits_delivery;
     record.trace = row.trace;
+    record.instance = row.instance;
     if (state != State::tombstone) record.summary = row.summary;
     if (state == State::unknown && row.state == State::in_flight) record.cause = {core::Cause::Kind::lease_expired};
     return record;

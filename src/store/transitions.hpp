@@ -32,6 +32,7 @@ struct StoredRecord {
     core::Cause cause;
     http::SpanContext trace;
     std::string summary;
+    std::string instance;          ///< See Record::instance. The backend sets it when an attempt starts.
     bool awaits_delivery = false;  ///< The record is unfinished and has an acknowledged request to deliver.
 };
 

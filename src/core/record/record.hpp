@@ -84,6 +84,9 @@ struct Record {
     /// The output of encode_summary() for the first attempt. It is empty if none is stored or it cannot be decrypted,
     /// and may be empty in the result of a claim and in a cached record.
     std::string summary;
+    /// The host name of the process that started the latest attempt. It is empty if that process did not record its
+    /// name, and in a cached record.
+    std::string instance;
 };
 
 using RecordPtr = std::shared_ptr<const Record>;

@@ -21,9 +21,12 @@ Task<CallResult> cache_result(ResponseCache& cache, Task<CallResult> read) {
     Record* record = existing_record(result);
     if (record != nullptr &&
         (record->state == core::State::completed || record->state == core::State::not_replayable)) {
-        auto summary = std::exchange(record->summary, {});  // A replay does not need it.
+        // A replay does not need these values.
+        auto summary = std::exchange(record->summary, {});
+        auto instance = std::exchange(record->instance, {});
         cache.insert(std::make_shared<const Record>(*record), started, Clock::now());
         record->summary = std::move(summary);
+        record->instance = std::move(instance);
     }
     co_return result;
 }

@@ -4,6 +4,7 @@
 #include <tuple>
 #include <utility>
 
+#include "base/system_resources.hpp"
 #include "store/citus/placement.hpp"
 #include "store/postgres/parameters.hpp"
 #include "store/record_codec.hpp"
@@ -65,7 +66,8 @@ struct AddQueries {
         add(Sql::mark_unknown, op.token, PgText(core::cause_name(op.cause.kind)), op.cause.status,
             PgText(op.cause.note), earlier ? std::optional(earlier->owner) : std::nullopt,
             earlier ? std::optional(earlier->attempt) : std::nullopt,
-            earlier ? std::optional(earlier->lease_until_ms) : std::nullopt);
+            earlier ? std::optional(earlier->lease_until_ms) : std::nullopt,
+            earlier ? std::optional(PgText(earlier->instance)) : std::nullopt);
     }
     void operator()(const Renew& op) const { add(Sql::renew, op.token, op.lease); }
     void operator()(const ExtendBlock& op) const { add(Sql::extend_block, op.token, op.expires_ms); }
@@ -278,7 +280,8 @@ std::size_t PgBatch::add_claim_queries(std::size_t index, std::vector<PgQuery>& 
     const auto offset = queries.size() - start;
     if (progress.step == Step::take_over) {
         queries.push_back(make_query(Sql::take_over, claim.id, progress.found_owner, claim.owner,
-                                     PgText(claim.trace.trace()), claim.lease, progress.found_lease_until_ms));
+                                     PgText(claim.trace.trace()), claim.lease, progress.found_lease_until_ms,
+                                     PgText(base::host_name())));
         // The new owner matches only if the takeover has succeeded, and has therefore locked the record.
         if (const auto schedule = resend_schedule(claim))
             AddQueries{queries}(Reschedule{claim.id, ExpectedAttempt{claim.owner}, *schedule});

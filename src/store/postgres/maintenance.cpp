@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "base/clock.hpp"
+#include "base/system_resources.hpp"
 #include "store/citus/placement.hpp"
 #include "store/postgres/commands.hpp"
 #include "store/postgres/parameters.hpp"
@@ -40,11 +41,7 @@ constexpr std::int64_t million = 1'000'000;
 /// The intended number of rows in a sample. A sample with less than a quarter of them is repeated with more pages.
 constexpr std::int64_t sample_rows = 4000;
 
-std::string unique_name() {
-    std::array<char, 256> host{};
-    ::gethostname(host.data(), host.size() - 1);
-    return fmt::format("{}:{}:{}", host.data(), ::getpid(), std::random_device()());
-}
+std::string unique_name() { return fmt::format("{}:{}:{}", base::host_name(), ::getpid(), std::random_device()()); }
 
 /// Returns whether less than `period` has passed since `then_ms`. A clock that was set back ends the period.
 bool is_within(milliseconds period, std::int64_t then_ms, std::int64_t now_ms) {

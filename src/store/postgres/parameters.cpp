@@ -4,12 +4,17 @@
 #include <array>
 #include <optional>
 #include <tuple>
+#include <type_traits>
 
+#include "base/system_resources.hpp"
 #include "store/postgres/rows.hpp"
 #include "store/record_codec.hpp"
 
 namespace oncegate::store {
 namespace {
+
+/// The number of parameters that can follow those of the operations.
+constexpr std::size_t shared_parameters = 1;
 
 auto parameter_values(const TryClaim& claim) {
     const auto guard = claim.guard ? std::optional(full_id(*claim.guard)) : std::nullopt;
@@ -34,7 +39,10 @@ auto parameter_values(const Complete& operation) {
 }
 
 PgQuery bind_tuple(Sql statement, const auto& tuple) {
-    return std::apply([&](const auto&... values) { return make_query(statement, values...); }, tuple);
+    PgQuery query{statement, {}};
+    query.parameters.reserve(std::tuple_size_v<std::remove_cvref_t<decltype(tuple)>> + shared_parameters);
+    std::apply([&](const auto&... values) { (query.parameters.push_back(pg_parameter(values)), ...); }, tuple);
+    return query;
 }
 
 template <class Op>
@@ -45,7 +53,7 @@ PgQuery bind_batch(Sql batch, const std::vector<const Op*>& operations) {
         std::apply([&](const auto&... values) { ((column++)->add(values), ...); }, parameter_values(*operation));
     }
     PgQuery query{batch, {}};
-    query.parameters.reserve(columns.size());
+    query.parameters.reserve(columns.size() + shared_parameters);
     for (auto& column : columns) query.parameters.push_back(column.take());
     return query;
 }
@@ -53,13 +61,14 @@ PgQuery bind_batch(Sql batch, const std::vector<const Op*>& operations) {
 }  // namespace
 
 PgQuery claim_query(const std::vector<const TryClaim*>& claims, bool in_partition) {
-    if (claims.size() == 1) {
-        auto query = bind_tuple(Sql::claim, parameter_values(*claims.front()));
-        if (in_partition) query.parameters.back().bytes.reset();
-        return query;
-    }
-    auto query = bind_batch(in_partition ? Sql::claim_partition : Sql::claim_batch, claims);
-    if (in_partition) query.parameters.pop_back();
+    static const auto host = pg_parameter(PgText(base::host_name()));
+    const bool is_single = claims.size() == 1;
+    auto query = is_single ? bind_tuple(Sql::claim, parameter_values(*claims.front()))
+                           : bind_batch(in_partition ? Sql::claim_partition : Sql::claim_batch, claims);
+    // The record with the other ID can be in another partition.
+    if (in_partition && is_single) query.parameters.back().bytes.reset();
+    if (in_partition && !is_single) query.parameters.pop_back();
+    query.parameters.push_back(host);
     return query;
 }
 

@@ -6,6 +6,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/system_resources.hpp"
 #include "base/text/ascii.hpp"
 #include "store/record_codec.hpp"
 #include "store/rows.hpp"
@@ -22,7 +23,7 @@ constexpr std::size_t rows_per_page = 2000;
 /// therefore also scans this far beyond each end, and then one more page.
 constexpr std::int64_t clock_step_allowance_ms = 60'000;
 
-/// A row of the view record_status, which does not include the response.
+/// A row of the view record_status_22, which does not include the response.
 struct SqliteRecord : RecordRow {
     std::int64_t number = 0;
     bool has_request = false;
@@ -88,14 +89,14 @@ class SqliteCall {
         if (!written) return written.error();
         if (decision == ClaimDecision::take_over) {
             written = db_.execute(SqliteSql::take_over, (*found)->number, next.owner, next.attempt, next.trace.trace(),
-                                  next.lease_until_ms, next.expires_ms);
+                                  next.lease_until_ms, next.expires_ms, base::host_name());
             if (const auto schedule = resend_schedule(call); written && schedule && (*found)->has_request)
                 written = reschedule(call.id, *schedule);
         } else {
-            written =
-                db_.execute(SqliteSql::claim, call.id, next.owner, next.route, Blob{next.fingerprint},
-                            next.trace.trace(), Blob{next.summary}, next.ttl_ms, next.tombstone_ms, next.created_ms,
-                            next.lease_until_ms, next.expires_ms, next.operation, next.guard, next.caller);
+            written = db_.execute(SqliteSql::claim, call.id, next.owner, next.route, Blob{next.fingerprint},
+                                  next.trace.trace(), Blob{next.summary}, next.ttl_ms, next.tombstone_ms,
+                                  next.created_ms, next.lease_until_ms, next.expires_ms, next.operation, next.guard,
+                                  next.caller, base::host_name());
         }
         if (!written) return written.error();
         auto claimed = make_claimed(decision, next);
@@ -420,7 +421,7 @@ class SqliteCall {
 
     Changes store_unknown(std::int64_t number, const StoredRecord& next) {
         return db_.execute(SqliteSql::mark_unknown, number, next.owner, next.attempt, core::cause_name(next.cause.kind),
-                           next.cause.status, next.cause.note, next.lease_until_ms, next.expires_ms);
+                           next.cause.status, next.cause.note, next.lease_until_ms, next.expires_ms, next.instance);
     }
 
     Changes store_request(const RecordId& id, const StoredRequest& request, std::int64_t created_ms) {

@@ -16,6 +16,7 @@
 #include <vector>
 
 #include "base/clock.hpp"
+#include "base/system_resources.hpp"
 
 namespace oncegate::store {
 namespace {
@@ -45,9 +46,7 @@ Error file_error(std::string_view action, const std::string& path, int code) {
 /// Writes the process ID and host name to the lock file. The host name identifies the process if it runs in a
 /// container.
 void write_holder(int lock) {
-    std::array<char, 256> host{};
-    if (::gethostname(host.data(), host.size() - 1) != 0) host[0] = '\0';
-    const auto text = fmt::format("{} on {}\n", ::getpid(), host.data());
+    const auto text = fmt::format("{} on {}\n", ::getpid(), base::host_name());
     // The text is only informational, so write errors such as a full disk are ignored.
     if (::ftruncate(lock, 0) == 0) [[maybe_unused]]
         const auto written = ::pwrite(lock, text.data(), text.size(), 0);

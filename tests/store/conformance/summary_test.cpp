@@ -1,4 +1,5 @@
 // Checks that every store keeps the request summary for as long as the record, and supports the searches of operators.
+#include "base/system_resources.hpp"
 #include "core/credentials/binding.hpp"
 #include "support/catch.hpp"
 #include "support/store/stores.hpp"
@@ -13,6 +14,28 @@ store::TryClaim claim_with_summary(std::string summary) {
     auto claim = make_claim(make_id(1));
     claim.summary = std::move(summary);
     return claim;
+}
+
+TEST_CASE("a record has the host name of its latest attempt, also after a takeover is given back") {
+    const auto sut = make_store(GENERATE(values(every_store)));
+    Client client(sut->database());
+    const auto first = make_claim(make_id(1));
+    require_claimed(client.claim(first));
+    REQUIRE_FALSE(base::host_name().empty());
+    CHECK(client.execute(store::ListRecords{}).records.at(0).instance == base::host_name());
+
+    sut->advance(2min);
+    auto earlier = store::ended_attempt(require_record(client.lookup(first.id)));
+    CHECK(earlier.instance == base::host_name());
+    for (const auto* host : {"another-host", ""}) {
+        auto takeover = make_claim(first.id);
+        takeover.take_over_unknown = true;
+        require_claimed(client.claim(takeover));
+        CHECK(require_record(client.lookup(first.id)).instance == base::host_name());
+        earlier.instance = host;
+        client.execute(store::MarkUnknown{make_token(takeover, 2), make_cause("probe"), earlier});
+        CHECK(require_record(client.lookup(first.id)).instance == host);
+    }
 }
 
 TEST_CASE("a record keeps the summary of its first attempt until it expires") {

@@ -82,12 +82,14 @@ Write claim(Sql statement, auto as) {
                 "insert records, return",
                 {
                     applied().leaving("records", "guard_id = 'bytes' AND caller_digest = 'caller'"),
+                    applied().leaving("records", "instance = 'host' AND instance_attempt = 1"),
                     rejected(other_claim),
                     rejected_after_waiting(other_claim),
                     Case{incompatible_migration, "error OG002"},
                 }};
+    if (statement != Sql::claim_partition) write.query.parameters.push_back(store::pg_parameter(as(no_bytes)));
+    write.query.parameters.push_back(store::pg_parameter(PgText("host")));
     if (statement == Sql::claim_partition) return write;
-    write.query.parameters.push_back(store::pg_parameter(as(no_bytes)));
     write.cases.insert(write.cases.end(), {applied().with(14, as("absent"s)), rejected().with(14, as("later"s))});
     return write;
 }
@@ -161,10 +163,11 @@ std::vector<Write> guard_writes() {
 
 std::vector<Write> record_writes() {
     return {
-        {make_query(Sql::take_over, key, owner, "new"s, text, 700, 1000), "UPDATE records SET lease_until_ms = 1000",
-         "update records, return",
+        {make_query(Sql::take_over, key, owner, "new"s, text, 700, 1000, PgText("host")),
+         "UPDATE records SET lease_until_ms = 1000", "update records, return",
          unless_finished({
              applied().leaving("records", "owner = 'new' AND attempt = 3 AND expires_ms = 6700"),
+             applied().leaving("records", "instance = 'host' AND instance_attempt = 3"),
              applied(set_record("expires_ms = 9000")).leaving("records", "expires_ms = 9001"),
              rejected(next_owner),
              rejected_after_waiting(next_owner),
@@ -180,8 +183,9 @@ std::vector<Write> record_writes() {
              applied(set_state("unknown")),
              rejected_after_waiting(next_owner),
          })},
-        {make_query(Sql::mark_unknown, key, owner, attempt, text, 0, text, no_bytes, no_number, no_number), "",
-         "update records, return",
+        {make_query(Sql::mark_unknown, key, owner, attempt, text, 0, text, no_bytes, no_number, no_number,
+                    std::optional<PgText>()),
+         "", "update records, return",
          fenced({
              rejected(set_state("unknown")),
              applied().leaving("records",
@@ -192,6 +196,12 @@ std::vector<Write> record_writes() {
                  .with(8, 1)
                  .with(9, 400)
                  .leaving("records", "owner = 'first' AND attempt = 1 AND lease_until_ms = 400 AND expires_ms = 6500"),
+             applied()
+                 .with(7, "first"s)
+                 .with(8, 1)
+                 .with(9, 400)
+                 .with(10, PgText("host"))
+                 .leaving("records", "instance = 'host' AND instance_attempt = 1"),
          })},
         {make_query(Sql::extend_block, key, owner, attempt, 5200),
          "UPDATE records SET state = 'unknown', lease_until_ms = 200, expires_ms = 5200;", "update records, return",

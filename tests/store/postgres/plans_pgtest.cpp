@@ -29,21 +29,21 @@ struct Expectation {
 constexpr const char* sample = "Sample Scan";
 
 const std::map<Sql, Expectation> expectations = {
-    {Sql::claim, {"bytea, bytea, text, bytea, text, int8, int8, int8, bytea, bytea, bytea, bytea, bytea, bytea"}},
+    {Sql::claim, {"bytea, bytea, text, bytea, text, int8, int8, int8, bytea, bytea, bytea, bytea, bytea, bytea, text"}},
     {Sql::claim_batch,
      {"bytea[], bytea[], text[], bytea[], text[], int8[], int8[], int8[], bytea[], bytea[], bytea[], bytea[], "
-      "bytea[], bytea[]"}},
+      "bytea[], bytea[], text"}},
     {Sql::claim_partition,
      {"bytea[], bytea[], text[], bytea[], text[], int8[], int8[], int8[], bytea[], bytea[], bytea[], bytea[], "
-      "bytea[]"}},
+      "bytea[], text"}},
     {Sql::complete, {"bytea, bytea, int8, text, text, text, int8, int8, bytea, bytea"}},
     {Sql::complete_batch, {"bytea[], bytea[], int8[], text[], text[], text[], int8[], int8[], bytea[], bytea[]"}},
     {Sql::complete_partition, {"bytea[], bytea[], int8[], text[], text[], text[], int8[], int8[], bytea[], bytea[]"}},
     {Sql::lookup, {"bytea"}},
     {Sql::lookup_batch, {"bytea[], bool"}},
-    {Sql::take_over, {"bytea, bytea, bytea, text, int8, int8"}},
+    {Sql::take_over, {"bytea, bytea, bytea, text, int8, int8, text"}},
     {Sql::release, {"bytea, bytea, int8"}},
-    {Sql::mark_unknown, {"bytea, bytea, int8, text, int8, text, bytea, int8, int8"}},
+    {Sql::mark_unknown, {"bytea, bytea, int8, text, int8, text, bytea, int8, int8, text"}},
     {Sql::renew, {"bytea, bytea, int8, int8"}},
     {Sql::extend_block, {"bytea, bytea, int8, int8"}},
     {Sql::put_chunk, {"bytea, bytea, int8, int8, bytea"}},
