@@ -1,5 +1,5 @@
 // Serves the web console, a client of the admin API whose files (console/) are embedded in the binary. The files
-// contain no record data and need no authentication. The console's API calls need the admin token, if one is set.
+// contain no record data and need no authentication. The console's API calls need a token, if any is set.
 
 #include <algorithm>
 #include <boost/json/array.hpp>

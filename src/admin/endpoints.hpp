@@ -47,9 +47,9 @@ Task<Response> show_report(const Request& request);
 Task<Response> list_records(const Request& request);
 /// Groups the unknown outcomes that match the filter in the query. See records/incidents.hpp.
 Task<Response> list_incidents(const Request& request);
-/// Returns the record that the path identifies.
+/// Returns the record that the path identifies. Only the role `write` receives its recorded headers and body.
 Task<Response> show_record(const Request& request);
-/// Returns the record with the route, scope and key in the request body.
+/// Like show_record(), for the route, scope and key in the request body.
 Task<Response> look_up_record(const Request& request);
 
 // records/update.cpp

@@ -1,7 +1,6 @@
 #include "admin/overview.hpp"
 
 #include <algorithm>
-#include <boost/asio/ip/host_name.hpp>
 #include <boost/json/array.hpp>
 #include <boost/json/object.hpp>
 #include <cmath>
@@ -11,6 +10,7 @@
 #include "admin/endpoints.hpp"
 #include "admin/records/json.hpp"
 #include "base/clock.hpp"
+#include "base/system_resources.hpp"
 #include "base/text/time.hpp"
 #include "core/policy/enum_names.hpp"
 #include "observe/table.hpp"
@@ -200,7 +200,7 @@ json::object overview_json(const Services& services, std::size_t stride) {
     const auto reasons = services.status.reasons_not_ready();
     json::object out;
     services.metrics.read([&](const Metrics::View& view) {
-        out["instance"] = json::object{{"host", asio::ip::host_name()},
+        out["instance"] = json::object{{"host", base::host_name()},
                                        {"version", view.version},
                                        {"started_at", base::format_time(services.history.started_ms())},
                                        {"not_ready", json::array(reasons.begin(), reasons.end())}};
@@ -253,7 +253,11 @@ Task<Response> show_overview(const Request& request) {
             co_return problem(400, "The only parameter is \"window\", which must be 5m, 15m or 60m.");
         stride = window_strides.at(value);
     }
-    co_return json_response(overview_json(request.services, stride));
+    auto body = overview_json(request.services, stride);
+    const auto& [token_name, role] = request.sender;
+    body["operator"] = json::object{{"token", token_name.empty() ? json::value() : json::value(token_name)},
+                                    {"role", role_name(role)}};
+    co_return json_response(body);
 }
 
 }  // namespace oncegate::admin

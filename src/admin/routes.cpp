@@ -16,11 +16,12 @@ namespace oncegate::admin {
 
 namespace {
 
-bool has_token(const http::RequestHead& head, std::string_view token) {
-    constexpr std::string_view scheme = "bearer ";
-    const auto authorization = head.fields.find("Authorization").value_or("");
-    return authorization.size() > scheme.size() && base::iequals(authorization.substr(0, scheme.size()), scheme) &&
-           base::equal_in_constant_time(base::trim_ows(authorization.substr(scheme.size())), token);
+/// Tokens are compared by their digests, which have a fixed length.
+std::string token_digest(std::string_view token) {
+    base::Sha256 hash;
+    hash.update(token);
+    const auto digest = hash.finish();
+    return {digest.begin(), digest.end()};
 }
 
 /// Returns true if Host is an IP address or localhost, neither of which can be used for DNS rebinding.
@@ -49,28 +50,28 @@ bool is_same_origin(const http::RequestHead& head) {
 constexpr std::array endpoints{
     Endpoint{"GET", "/healthz", Access::anyone, show_health},
     Endpoint{"GET", "/readyz", Access::anyone, show_readiness},
-    Endpoint{"GET", "/metrics", Access::observers, show_metrics},
-    Endpoint{"GET", "/v1/policies", Access::operators, show_policies},
-    Endpoint{"GET", "/v1/reload", Access::message_readers, show_reload},
-    Endpoint{"GET", "/v1/log", Access::operators, show_log},
-    Endpoint{"PUT", "/v1/log", Access::operators, change_log},
+    Endpoint{"GET", "/metrics", Access::metrics, show_metrics},
+    Endpoint{"GET", "/v1/policies", Access::read, show_policies},
+    Endpoint{"GET", "/v1/reload", Access::write, show_reload, Content::confidential},
+    Endpoint{"GET", "/v1/log", Access::read, show_log},
+    Endpoint{"PUT", "/v1/log", Access::write, change_log},
 
     Endpoint{"GET", "/", Access::anyone, redirect_to_console},
     Endpoint{"GET", "/console", Access::anyone, show_console},
     Endpoint{"GET", "/console/{}", Access::anyone, show_console},
-    Endpoint{"GET", "/v1/overview", Access::operators, show_overview},
-    Endpoint{"GET", "/v1/requests", Access::operators, list_requests},
-    Endpoint{"GET", "/v1/report", Access::operators, show_report},
+    Endpoint{"GET", "/v1/overview", Access::read, show_overview},
+    Endpoint{"GET", "/v1/requests", Access::read, list_requests},
+    Endpoint{"GET", "/v1/report", Access::read, show_report},
 
-    Endpoint{"GET", "/v1/incidents", Access::operators, list_incidents},
-    Endpoint{"GET", "/v1/records", Access::operators, list_records},
-    Endpoint{"POST", "/v1/records/lookup", Access::operators, look_up_record},
-    Endpoint{"POST", "/v1/records/erase", Access::operators, erase_scope},
-    Endpoint{"GET", "/v1/records/{}", Access::message_readers, show_record},
-    Endpoint{"GET", "/v1/records/{}/events", Access::operators, show_events},
-    Endpoint{"POST", "/v1/records/{}/release", Access::operators, release_record},
-    Endpoint{"POST", "/v1/records/{}/resolve", Access::operators, resolve_record},
-    Endpoint{"POST", "/v1/records/{}/redeliver", Access::operators, redeliver_record},
+    Endpoint{"GET", "/v1/incidents", Access::read, list_incidents},
+    Endpoint{"GET", "/v1/records", Access::read, list_records},
+    Endpoint{"POST", "/v1/records/lookup", Access::read, look_up_record},
+    Endpoint{"POST", "/v1/records/erase", Access::write, erase_scope},
+    Endpoint{"GET", "/v1/records/{}", Access::read, show_record, Content::confidential},
+    Endpoint{"GET", "/v1/records/{}/events", Access::read, show_events},
+    Endpoint{"POST", "/v1/records/{}/release", Access::write, release_record},
+    Endpoint{"POST", "/v1/records/{}/resolve", Access::write, resolve_record},
+    Endpoint{"POST", "/v1/records/{}/redeliver", Access::write, redeliver_record},
 };
 
 /// Returns the segment that matches `{}`, an empty string if a literal pattern matches, or nullopt on a mismatch.
@@ -85,61 +86,94 @@ std::optional<std::string_view> match(std::string_view pattern, std::string_view
     return path_parameter.contains('/') ? std::nullopt : std::optional(path_parameter);
 }
 
-/// Returns the error response if the request is not allowed. A write must be declared as JSON and must not come from
-/// another origin, which prevents cross-site request forgery.
-Result<void, Response> check_access(Access access, const http::RequestHead& head, PeerUser user,
-                                    const config::Admin& admin) {
-    const bool needs_token = access != Access::anyone;
-    const bool is_for_operators = access == Access::operators || access == Access::message_readers;
-    if (needs_token && !admin.token.empty() && !has_token(head, admin.token))
+Result<Operator, Response> check_token(Access access, const http::RequestHead& head, const config::Admin& admin) {
+    const auto* token = find_token(head, admin);
+    if (token == nullptr)
         return problem(401, "The admin token is missing or invalid. Send it as Authorization: Bearer TOKEN.",
                        {{"WWW-Authenticate", "Bearer"}});
-    if (is_for_operators && admin.token.empty() && user != PeerUser::privileged) {
+    Operator sender{token->name, token->role};
+    auto needed = config::AdminRole::write;
+    if (access == Access::metrics) needed = config::AdminRole::metrics;
+    if (access == Access::read) needed = config::AdminRole::read;
+    if (sender.role < needed) return insufficient_role(sender, needed);
+    return sender;
+}
+
+/// Applies the rules for a listener without tokens.
+Result<Operator, Response> check_local_user(Access access, Content content, const http::RequestHead& head,
+                                            PeerUser user) {
+    if (access == Access::metrics) return Operator();
+    if (user != PeerUser::privileged) {
         return problem(403, fmt::format("Only Oncegate's own user and root may use the admin API unless "
                                         "admin.token_file is set, and {}. Connect as one of these users, or set "
                                         "admin.token_file and send the token.",
                                         user == PeerUser::other ? "this connection belongs to another user"
                                                                 : "the user of this connection cannot be determined"));
     }
-    if (is_for_operators && admin.token.empty() && !host_is_address(head)) {
+    if (!host_is_address(head)) {
         return problem(403,
                        "The Host header must be an IP address or localhost unless admin.token_file is set. "
                        "Use a URL such as http://127.0.0.1:PORT.");
     }
-    if (access == Access::message_readers && admin.token.empty() && head.fields.find("Oncegate-Admin") != "true") {
+    if (content == Content::confidential && head.fields.find("Oncegate-Admin") != "true") {
         return problem(403,
                        "This endpoint requires the header Oncegate-Admin: true unless admin.token_file is set. "
                        "Send the header, or use the oncegate command of the same version as this instance.");
     }
-    if (is_read(head.method)) return {};
+    return Operator{.role = config::AdminRole::write};
+}
+
+/// Returns the sender, or the error response if the request is not allowed. A write must be declared as JSON and must
+/// not come from another origin, which prevents cross-site request forgery.
+Result<Operator, Response> check_access(Access access, Content content, const http::RequestHead& head, PeerUser user,
+                                        const config::Admin& admin) {
+    if (access == Access::anyone) return Operator();
+    auto sender =
+        admin.tokens.empty() ? check_local_user(access, content, head, user) : check_token(access, head, admin);
+    if (!sender || is_read(head.method)) return sender;
     if (!is_same_origin(head)) return problem(403, "Cross-origin requests are not allowed.");
     if (!is_json(head)) return problem(415, "The Content-Type must be application/json.");
-    return {};
+    return sender;
 }
 
 }  // namespace
+
+const config::AdminToken* find_token(const http::RequestHead& head, const config::Admin& admin) {
+    constexpr std::string_view scheme = "bearer ";
+    const auto authorization = head.fields.find("Authorization").value_or("");
+    if (!base::iequals(authorization.substr(0, scheme.size()), scheme)) return nullptr;
+    const auto sent = base::trim_ows(authorization.substr(scheme.size()));
+    if (sent.empty()) return nullptr;  // A disabled token is empty too.
+    const auto digest = token_digest(sent);
+    const config::AdminToken* found = nullptr;
+    for (const auto& token : admin.tokens) {
+        if (base::equal_in_constant_time(digest, token_digest(token.secret))) found = &token;
+    }
+    return found;
+}
 
 Result<RouteMatch, Response> route_request(const http::RequestHead& head, PeerUser user, const config::Admin& admin) {
     const auto path = http::split_target(head.target).path;
     const std::string_view method = head.method == "HEAD" ? "GET" : std::string_view(head.method);
     std::string allowed;
-    Access access = Access::observers;
+    Access access = Access::metrics;
     for (const auto& endpoint : endpoints) {
         const auto path_parameter = match(endpoint.path, path);
         if (!path_parameter) continue;
         if (endpoint.method != method) {
             allowed.append(allowed.empty() ? "" : ", ").append(endpoint.method);
-            // A 405 response contains no recorded message.
-            access = endpoint.access == Access::message_readers ? Access::operators : endpoint.access;
+            access = endpoint.access;
             continue;
         }
-        if (const auto checked = check_access(endpoint.access, head, user, admin); !checked) return checked.error();
-        return RouteMatch{&endpoint, *path_parameter};
+        const auto sender = check_access(endpoint.access, endpoint.content, head, user, admin);
+        if (!sender) return sender.error();
+        return RouteMatch{&endpoint, *path_parameter, *sender};
     }
     // Check access first, so that 404 and 405 responses do not reveal the endpoints to unauthorized clients.
     http::RequestHead get_request = head;
     get_request.method = "GET";
-    if (const auto checked = check_access(access, get_request, user, admin); !checked) return checked.error();
+    if (const auto checked = check_access(access, Content::ordinary, get_request, user, admin); !checked)
+        return checked.error();
     if (!allowed.empty())
         return problem(405, fmt::format("This endpoint only supports {}.", allowed), {{"Allow", allowed}});
     return problem(404, "The endpoint does not exist. See deploy/docs/reference/admin-api.md.");

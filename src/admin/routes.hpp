@@ -16,16 +16,21 @@
 
 namespace oncegate::admin {
 
+/// The role that an endpoint needs. If no token is configured, `metrics` is open to every client. For `read` and
+/// `write`, the peer must then be PeerUser::privileged, and Host must be an IP address or localhost.
 enum class Access : std::uint8_t {
-    anyone,     ///< No authentication; the endpoint exposes nothing sensitive.
-    observers,  ///< Requires the admin token, if one is configured.
-    /// Requires the admin token. If none is configured, the peer must be PeerUser::privileged, and Host must be an IP
-    /// address or localhost.
-    operators,
-    /// Like `operators`, but without a token it also requires `Oncegate-Admin: true`. Use it for every GET that returns
+    anyone,  ///< No authentication; the endpoint exposes nothing sensitive.
+    metrics,
+    read,  ///< The handler must change nothing, and must check the role before it returns recorded headers or a body.
+    write,
+};
+
+enum class Content : std::uint8_t {
+    ordinary,
+    /// If no token is configured, the request needs `Oncegate-Admin: true`. Use it for every GET that can return
     /// recorded headers, a recorded body or configuration values, because a service that fetches URLs for its users can
     /// reach the listener.
-    message_readers,
+    confidential,
 };
 
 /// The operating system user at the other end of a connection.
@@ -45,12 +50,18 @@ struct Endpoint {
     /// Called after the access check, with the complete body. A shutdown does not cancel the handler, so its running
     /// time must be bounded.
     Task<Response> (*handler)(const Request& request);
+    Content content = Content::ordinary;
 };
 
 struct RouteMatch {
     const Endpoint* endpoint;
     std::string_view path_parameter;  ///< A view into the head's target.
+    Operator sender;
 };
+
+/// Returns the configured token that the request has, or null. The running time does not depend on the configured
+/// tokens' values.
+const config::AdminToken* find_token(const http::RequestHead& head, const config::Admin& admin);
 
 /// Finds the endpoint for a request and checks access to it. Returns the error response if either step fails.
 Result<RouteMatch, Response> route_request(const http::RequestHead& head, PeerUser user, const config::Admin& admin);

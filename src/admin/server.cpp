@@ -48,6 +48,19 @@ PeerUser identify_user(net::Stream& socket) {
     return *id == 0 || *id == ::geteuid() ? PeerUser::privileged : PeerUser::other;
 }
 
+void log_refusal(const Services& services, const http::RequestHead& head, int status, const std::string& peer,
+                 PeerUser user) {
+    if (status == 401) services.log.warn_throttled("admin", "missing or invalid admin token in a request from " + peer);
+    if (status != 403) return;
+    const auto config = services.status.config();
+    if (const auto* token = find_token(head, config->admin)) {
+        services.log.warn_throttled("admin", fmt::format("refused a request with the token '{}' (role {}) from {}",
+                                                         token->name, role_name(token->role), peer));
+    } else if (user != PeerUser::privileged) {
+        services.log.warn_throttled("admin", "refused a request of another or unknown user; see admin.token_file");
+    }
+}
+
 }  // namespace
 
 Task<void> AdminServer::serve(std::unique_ptr<net::Stream> stream) {
@@ -103,16 +116,12 @@ Task<Response> AdminServer::Connection::read_and_respond(codec::ServerStream& st
 Task<Response> AdminServer::respond(http::RequestHead head, std::string body, std::string peer, PeerUser user) {
     const auto match = route_request(head, user, services_.status.config()->admin);
     if (!match) {
-        if (match.error().status == 401)
-            services_.log.warn_throttled("admin", "missing or invalid admin token in a request from " + peer);
-        if (match.error().status == 403 && user != PeerUser::privileged &&
-            services_.status.config()->admin.token.empty())
-            services_.log.warn_throttled("admin", "refused a request of another or unknown user; see admin.token_file");
+        log_refusal(services_, head, match.error().status, peer, user);
         co_return match.error();
     }
     // Disable cancellation while the handler runs, so that a shutdown cannot leave an operator's change half done.
     co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
-    const Request request{services_, head, match->path_parameter, body, peer};
+    const Request request{services_, head, match->path_parameter, body, peer, match->sender};
     Response response;
     try {
         response = co_await match->endpoint->handler(request);

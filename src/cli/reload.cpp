@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <boost/asio/io_context.hpp>
 #include <boost/json/parse.hpp>
 #include <cerrno>
@@ -14,6 +15,7 @@
 #include "base/clock.hpp"
 #include "cli/admin_client.hpp"
 #include "cli/commands.hpp"
+#include "cli/keys/api.hpp"
 #include "config/load/load.hpp"
 
 namespace oncegate::cli {
@@ -32,7 +34,11 @@ Result<AdminClient, Error> make_reload_client(const ReloadOptions& options) {
         auto admin = config::read_admin_settings(options.config_file, config::process_environment());
         // If the file is not valid YAML, the instance can still be at the default address.
         if (!admin) admin.emplace();
-        return AdminClient(local_endpoint(admin->bind), admin->token, reload_response_limit);
+        const auto token = std::ranges::find_if(admin->tokens, [](const config::AdminToken& each) {
+            return each.role == config::AdminRole::write && !each.secret.empty();
+        });
+        return AdminClient(local_endpoint(admin->bind), token != admin->tokens.end() ? token->secret : "",
+                           reload_response_limit);
     }
     const auto server = admin_endpoint(options.admin);
     if (!server) return server.error();
@@ -66,9 +72,13 @@ Result<boost::json::object, Error> wait_for_reload(const AdminClient& admin, con
         // A new token becomes valid only when the reload has succeeded.
         if (reply.status == 401 && waited < reload_response_limit) continue;
         if (reply.status == 401)
-            return Error{"the admin token was refused, or its file cannot be read by this user from this directory"};
-        if (reply.status == 403)
-            return Error{"without admin.token_file, only the instance's own user and root may use its admin API"};
+            return Error{
+                "the admin token was refused, or this user cannot read one with the role write from this directory"};
+        if (reply.status == 403) {
+            auto detail = string_at(boost::json::parse(reply.body).as_object(), "detail");
+            if (detail.ends_with('.')) detail.pop_back();
+            return Error{"the admin API returned status 403: " + detail};
+        }
         if (reply.status != 200) return Error{fmt::format("the admin API returned status {}", reply.status)};
 
         const auto status = boost::json::parse(reply.body);

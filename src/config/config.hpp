@@ -84,9 +84,22 @@ struct Server {
     Timeouts timeouts;
 };
 
+/// Each role includes those before it.
+enum class AdminRole : std::uint8_t { metrics, read, write };
+
+struct AdminToken {
+    std::string name;
+    AdminRole role = AdminRole::metrics;
+    std::string secret{};  ///< Empty if the file is optional and does not exist. Such a token matches no request.
+    bool is_optional = false;
+};
+
 struct Admin {
+    /// The name of the token in `admin.token_file`.
+    static constexpr std::string_view default_token_name = "admin";
+
     std::string bind = "127.0.0.1:9901";
-    std::string token;  ///< The admin API's bearer token, read from `admin.token_file`. Empty if none is required.
+    std::vector<AdminToken> tokens;  ///< That of `token_file`, then those of `tokens`. Empty if none is required.
 };
 
 struct Store {

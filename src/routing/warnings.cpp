@@ -124,6 +124,15 @@ void warn_about_gateway_errors(const Route& route, std::vector<std::string>& mes
         route.name));
 }
 
+void warn_about_admin_tokens(const config::Admin& admin, std::vector<std::string>& messages) {
+    for (const auto& token : admin.tokens) {
+        if (!token.secret.empty()) continue;
+        messages.push_back(
+            fmt::format("the admin token '{}' is disabled, because its file does not exist; create the file and reload",
+                        token.name));
+    }
+}
+
 void warn_about_store(const config::Store& store, std::vector<std::string>& messages) {
     if (store.url.starts_with("sqlite:") && store.schema != config::Store().schema) {
         messages.emplace_back(
@@ -251,6 +260,7 @@ void warn_about_probe(const Config& config, const Route& route, std::vector<std:
 /// Returns the warnings that do not require a comparison of all pairs of routes.
 std::vector<std::string> setting_warnings(const Config& config) {
     std::vector<std::string> messages;
+    warn_about_admin_tokens(config.admin, messages);
     warn_about_store(config.store, messages);
     const auto serves_requests = [](const config::Listener& each) { return each.https_redirect == 0; };
     const auto& server = config.server;

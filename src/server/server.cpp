@@ -123,7 +123,7 @@ Server::Server(ConfigLoader load, config::Config config, std::string config_file
     const auto& active = reloader_.snapshot()->config();
     exporter_.send_to(active.tracing);
     for (const auto& warning : routing::startup_warnings(active)) log_.warning(warning);
-    if (active.admin.token.empty() && !net::can_identify_peers()) {
+    if (active.admin.tokens.empty() && !net::can_identify_peers()) {
         log_.warning(
             "the admin API will refuse the console and the commands of Oncegate's own user, because the kernel's "
             "socket diagnostics (AF_NETLINK) are unavailable or the process runs as nobody; set admin.token_file");

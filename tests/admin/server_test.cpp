@@ -53,13 +53,13 @@ TEST_CASE("without a token, other and unknown users reach only the health checks
         CHECK(refused.status == 403);
         CHECK(refused.body.find("admin.token_file") != std::string::npos);
     }
-    fixture.config.admin.token = "secret";
+    fixture.config.admin.tokens = {{"admin", config::AdminRole::write, "secret"}};
     CHECK(fixture.send("GET", "/v1/records", {}, {{"Authorization", "Bearer secret"}}).status == 200);
 }
 
 TEST_CASE("the admin token is required except for health and readiness") {
     AdminFixture fixture;
-    fixture.config.admin.token = "secret";
+    fixture.config.admin.tokens = {{"admin", config::AdminRole::write, "secret"}};
     CHECK(fixture.send("GET", "/healthz").status == 200);
     CHECK(fixture.send("GET", "/readyz").status == 200);
     for (const auto* path : {"/metrics", "/v1/policies", "/v1/records", "/nonsense"}) {
@@ -83,7 +83,7 @@ TEST_CASE("the admin token is required except for health and readiness") {
 
 TEST_CASE("the admin token does not allow a change from another origin") {
     AdminFixture fixture;
-    fixture.config.admin.token = "secret";
+    fixture.config.admin.tokens = {{"admin", config::AdminRole::write, "secret"}};
     fixture.peer_user = admin::PeerUser::other;
     const http::Fields fields{
         {"Host", "127.0.0.1"}, {"Origin", "https://a.example"}, {"Authorization", "Bearer secret"}};
@@ -107,7 +107,7 @@ TEST_CASE("an unsupported method returns 405 and an unknown path returns 404") {
 
 TEST_CASE("the root path redirects to the console") {
     AdminFixture fixture;
-    fixture.config.admin.token = "secret";
+    fixture.config.admin.tokens = {{"admin", config::AdminRole::write, "secret"}};
     const auto response = fixture.send("GET", "/");
     CHECK(response.status == 302);
     CHECK(response.fields.find("Location") == "/console");

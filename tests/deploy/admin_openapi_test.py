@@ -82,7 +82,8 @@ class Responses(SystemCase):
         if status < 400:
             self.succeeded.add((method, path))
             self.assertIn(str(status), operation["responses"])
-            self.assertLessEqual(set(query or ()), {declared["name"] for declared in operation.get("parameters", ())})
+            names = {declared.get("name") for declared in operation.get("parameters", ())}
+            self.assertLessEqual(set(query or ()), names)
             if body is not None:
                 schema = pointer_to(*location, "requestBody", "content", "application/json", "schema")
                 self.values.append((schema, body))

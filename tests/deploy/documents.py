@@ -54,7 +54,7 @@ def check_configuration(text, directory, secrets=(), environment=None, with_warn
     for index, path in enumerate(secrets):
         secret_path = os.path.join(directory, f"secret{index}")
         with open(secret_path, "w", encoding="ascii") as file:
-            file.write("postgresql://oncegate@127.0.0.1:9/oncegate" if "url" in path else "0123456789abcdef")
+            file.write("postgresql://oncegate@127.0.0.1:9/oncegate" if "url" in path else f"0123456789ab{index:04}")
         text = text.replace(path, secret_path)
     config_path = os.path.join(directory, "checked.yaml")
     with open(config_path, "w", encoding="utf-8") as file:

@@ -7,7 +7,7 @@ info:
     Later versions may add members to responses. Unknown members in a request are errors.
 servers:
   - url: http://127.0.0.1:9901
-# The token is required only if admin.token_file is set.
+# A token is required only if one is configured. admin-api.md lists the roles.
 security: [{adminToken: []}, {}]
 
 paths:
@@ -206,9 +206,9 @@ paths:
         - {name: path, in: query, description: Whole consecutive path segments., schema: {type: string}}
         - name: q
           in: query
-          description: A value of search or path, or an id, key_hash or trace_id. Do not select a change with it.
+          description: A value of search or path. Do not select a change with it.
           schema: {type: string}
-        - {name: search, in: query, description: "A key, label value or request ID.", schema: {type: string}}
+        - {name: search, in: query, description: "A key, label, label value or any ID.", schema: {type: string}}
         - {name: request_id, in: query, schema: {type: string}}
         - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 1000, default: 100}}
         - {name: cursor, in: query, description: The value of next in the previous page., schema: {type: string}}
@@ -234,6 +234,7 @@ paths:
     post:
       operationId: lookUpRecord
       summary: Find a record by its route, scope and key
+      parameters: [{$ref: "#/components/parameters/Response"}]
       requestBody:
         required: true
         content:
@@ -294,9 +295,10 @@ paths:
       operationId: getRecord
       summary: Get a record with its response
       parameters:
+        - $ref: "#/components/parameters/Response"
         - name: Oncegate-Admin
           in: header
-          description: Required unless admin.token_file is set.
+          description: Required unless a token is configured.
           schema: {type: string, enum: ["true"]}
       responses:
         "200": {$ref: "#/components/responses/Record"}
@@ -403,6 +405,11 @@ components:
       required: true
       description: The id or key_hash of a record. The reference in a problem response is a key_hash.
       schema: {type: string}
+    Response:
+      name: response
+      in: query
+      description: Whether to return the recorded headers and body. Only the role write may, and does by default.
+      schema: {type: boolean}
 
   responses:
     Problem:
@@ -452,13 +459,14 @@ components:
         title: {type: string}
         status: {type: integer}
         detail: {type: string}
+        consent: {enum: [maybe_executed, out_of_order], description: The flag that a refused redelivery lacks.}
     State:
       enum: [in_flight, unknown, undelivered, completed, not_replayable, tombstone]
     StateFilter:
       description: A state, or blocked for the records in the state unknown that have no operation ID.
       enum: [in_flight, unknown, blocked, undelivered, completed, not_replayable, tombstone]
     Reason: {type: string, minLength: 1, maxLength: 1000, description: The reason for the audit log.}
-    Actor: {type: string, maxLength: 200, description: The operator's name for the audit log.}
+    Actor: {type: string, maxLength: 200, description: An unverified name for the audit log.}
     Unreadable: {type: integer, minimum: 1, description: The number of omitted records that a filter could not test.}
     Strings: {type: array, items: {type: string}}
     Scope:
@@ -574,8 +582,13 @@ components:
     Overview:
       type: object
       required: [instance, store, routes, upstreams, window, requests, rejections, keyless_repeats, step_seconds,
-                 history]
+                 history, operator]
       properties:
+        operator:
+          type: object
+          description: The sender of this request. The token's name is null if no token is configured.
+          required: [token, role]
+          properties: {token: {type: [string, "null"]}, role: {enum: [read, write]}}
         instance:
           type: object
           required: [host, version, started_at, not_ready]
@@ -664,9 +677,16 @@ components:
         history: {type: array, maxItems: 60, items: {$ref: "#/components/schemas/Interval"}}
     Incident:
       type: object
-      required: [count, summary, remedy, expires_at, filter]
+      required: [count, instances, summary, remedy, expires_at, filter]
       properties:
         count: {type: integer}
+        instances:
+          type: array
+          description: The number of records for each value of instance.
+          items:
+            type: object
+            required: [host, count]
+            properties: {host: {type: [string, "null"]}, count: {type: integer}}
         summary: {type: string, description: The cause and the median duration. The wording may change.}
         remedy: {type: string}
         expires_at: {type: string, format: date-time, description: When the first record of the group expires.}
@@ -707,7 +727,7 @@ components:
       description: Lists omit async, headers, trailers and body.
       required: [id, key_hash, route, state, cause, reason, attempt, request, labels, created_at, lease_until,
                  completed_at, expires_at, fingerprint, operation_id, trace_id, delivery, release_effects, status,
-                 body_bytes]
+                 body_bytes, instance]
       properties:
         id: {type: string, pattern: "^[0-9a-f]{64}$"}
         key_hash: {type: string, pattern: "^[0-9a-f]{32}$"}
@@ -724,6 +744,8 @@ components:
                  order_check, passed, other, null]
         reason: {type: [string, "null"], description: A description of the cause for people. Its wording can change.}
         attempt: {type: integer, minimum: 1}
+        instance: {type: [string, "null"], description: "The host that started the latest attempt, if it is recorded."}
+        partial_match: {const: true, description: Present if a filter matched only the stored beginning of a value.}
         request:
           type: [object, "null"]
           description: The first request with this key. The client chooses most of these values.

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <array>
 #include <boost/json/serialize.hpp>
 
 #include "core/policy/problem.hpp"
@@ -34,6 +35,16 @@ Response json_response(const json::object& body, int status) {
 Response problem(int status, std::string_view detail, http::Fields fields) {
     const json::object body{{"title", http::reason_phrase(status)}, {"status", status}, {"detail", detail}};
     return {status, "application/problem+json", json::serialize(body), std::move(fields)};
+}
+
+std::string_view role_name(config::AdminRole role) {
+    constexpr std::array role_names{"metrics", "read", "write"};
+    return role_names.at(static_cast<std::size_t>(role));
+}
+
+Response insufficient_role(const Operator& sender, config::AdminRole role) {
+    return problem(403, fmt::format("This request needs the role '{}', but the token '{}' has the role '{}'.",
+                                    role_name(role), sender.token_name, role_name(sender.role)));
 }
 
 Response problem(const StoreError& error, StoreAccess access) {

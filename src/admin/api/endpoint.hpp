@@ -65,12 +65,22 @@ struct Services {
     const observe::WriteTable& writes;
 };
 
+/// The sender of a request.
+struct Operator {
+    std::string token_name{};  ///< Empty if no token is configured, or if the endpoint needs none.
+    config::AdminRole role = config::AdminRole::metrics;
+};
+
+/// Returns the name of a role in the configuration.
+std::string_view role_name(config::AdminRole role);
+
 struct Request {
     const Services& services;
     const http::RequestHead& head;
     std::string_view path_parameter;  ///< The segment that matched `{}` in the endpoint's path.
     std::string_view body;
     std::string_view peer;  ///< The caller's address.
+    const Operator& sender;
 };
 
 /// Returns the decoded query parameters in order.
@@ -89,6 +99,9 @@ Response json_response(const boost::json::object& body, int status = 200);
 
 /// Returns a problem document (RFC 9457) with a human-readable `detail` and additional header `fields`.
 Response problem(int status, std::string_view detail, http::Fields fields = {});
+
+/// Returns the 403 response for a request that needs `role`.
+Response insufficient_role(const Operator& sender, config::AdminRole role);
 
 enum class StoreAccess : std::uint8_t { read, write };
 

@@ -24,7 +24,8 @@ Response write_audit(const Request& request, const AuditEvent& event, AuditResul
         labels[label.name] = label.value;
     if (!labels.empty()) line["labels"] = std::move(labels);
     line["outcome"] = result.outcome;
-    line["reason"] = event.reason;
+    if (!event.reason.empty()) line["reason"] = event.reason;
+    if (!request.sender.token_name.empty()) line["token"] = request.sender.token_name;
     if (!event.actor.empty()) line["actor"] = event.actor;
     line["from"] = request.peer;
     request.services.log.audit(json::serialize(line));

@@ -1,6 +1,7 @@
 #pragma once
-// The audit log. Every requested change of a record writes one line to the error log, regardless of its result and of
-// log.level. The line has no idempotency key, except in a label, and has labels only with `log.keys: plain`.
+// The audit log. Every requested change of a record, whatever its result, and every disclosure of a recorded response
+// writes one line to the error log, regardless of log.level. The line has no idempotency key, except in a label, and
+// has labels only with `log.keys: plain`.
 
 #include <string>
 #include <string_view>
@@ -11,7 +12,7 @@ namespace oncegate::admin {
 
 struct AuditEvent {
     std::string action;  ///< For example "release".
-    std::string reason;  ///< The operator's reason for the change; never empty.
+    std::string reason;  ///< The operator's reason for a change; empty only for the action "read".
     std::string actor;   ///< Who made the change, as stated by the caller; not verified, and may be empty.
     /// The hexadecimal ID of the affected record. When a scope is erased, this is the scope's ID prefix followed by
     /// `*`. When a whole route is erased, it is just `*`.

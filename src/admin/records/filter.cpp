@@ -59,20 +59,24 @@ FilterMatch match_path(std::string_view stored, std::string_view wanted) {
 }
 
 FilterMatch match_value(std::string_view stored, std::string_view wanted) {
-    if (stored == wanted) return FilterMatch::yes;
     const bool is_truncated = core::may_be_truncated(stored, core::max_summary_value_bytes);
+    if (stored == wanted) return is_truncated ? FilterMatch::beginning : FilterMatch::yes;
     return is_truncated && wanted.starts_with(stored) ? FilterMatch::unreadable : FilterMatch::no;
 }
 
 FilterMatch match_search(const core::Record& record, const std::optional<core::RequestSummary>& summary,
                          const SearchTerm& term) {
     const auto has_prefix = [&](const IdPrefix& id) { return std::equal(id.begin(), id.end(), record.id.begin()); };
-    if (std::ranges::any_of(term.ids, has_prefix)) return FilterMatch::yes;
+    if (std::ranges::any_of(term.ids, has_prefix) || record.trace.trace() == term.text) return FilterMatch::yes;
     if (!summary) return FilterMatch::unreadable;
     const auto is_key = [&](const std::string& key) { return core::has_key(*summary, record.id, key); };
     if (std::ranges::any_of(term.keys, is_key)) return FilterMatch::yes;
     auto result = match_value(summary->request_id, term.text);
-    for (const auto& label : summary->labels) result = std::max(result, match_value(label.value, term.text));
+    for (const auto& label : summary->labels) {
+        result = std::max(result, match_value(label.value, term.text));
+        if (const auto prefix = label.name + '='; term.text.starts_with(prefix))
+            result = std::max(result, match_value(label.value, std::string_view(term.text).substr(prefix.size())));
+    }
     return result;
 }
 
@@ -95,19 +99,15 @@ bool continues_truncated_value(const core::RequestSummary& summary, std::string_
 
 FilterMatch match_wide_search(const core::Record& record, const std::optional<core::RequestSummary>& summary,
                               const SearchTerm& term) {
-    if (record.trace.trace() == term.text) return FilterMatch::yes;
-    const auto result = match_search(record, summary, term);
+    auto result = match_search(record, summary, term);
     if (!summary) return result;
     // This search never selects records for a change, so it can list one of which only the start is known to match.
-    if (continues_truncated_value(*summary, term.text)) return FilterMatch::yes;
-    const auto is_label = [&](const core::Label& label) { return label.name + '=' + label.value == term.text; };
+    if (continues_truncated_value(*summary, term.text)) result = std::max(result, FilterMatch::beginning);
     // An ID can have a suffix, as in "pay_17.json" or "pay_17:capture".
     const auto has_suffix = [&](std::string_view segment) {
         return segment.starts_with(term.text) && segment.find_first_of(".:;", term.text.size()) == term.text.size();
     };
-    if (std::ranges::any_of(summary->labels, is_label) ||
-        std::ranges::any_of(decoded_segments(summary->path), has_suffix))
-        return FilterMatch::yes;
+    if (std::ranges::any_of(decoded_segments(summary->path), has_suffix)) return FilterMatch::yes;
     return std::max(result, match_path(summary->path, term.text));
 }
 
@@ -168,13 +168,12 @@ Result<void, Error> RecordFilter::add(std::string_view name, std::string_view va
 void RecordFilter::find_ids(const Services& services) {
     for (auto* term : {&search, &wide_search}) {
         if (term->text.empty()) continue;
-        term->ids = ids_of_key(services, term->text);
-        term->keys = keys_of_text(services, term->text);
+        auto& [text, ids, keys] = *term;
+        ids = ids_of_key(services, text);
+        keys = keys_of_text(services, text);
+        if (const auto id = base::from_hex<core::RecordId>(text)) ids.emplace_back(id->begin(), id->end());
+        if (const auto prefix = services.log_ids.decode(text)) ids.emplace_back(prefix->begin(), prefix->end());
     }
-    auto& [text, ids, keys] = wide_search;
-    if (text.empty()) return;
-    if (const auto id = base::from_hex<core::RecordId>(text)) ids.emplace_back(id->begin(), id->end());
-    if (const auto prefix = services.log_ids.decode(text)) ids.emplace_back(prefix->begin(), prefix->end());
 }
 
 bool RecordFilter::reads_summary() const {

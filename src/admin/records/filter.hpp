@@ -20,6 +20,7 @@ namespace oncegate::admin {
 enum class FilterMatch : std::uint8_t {
     no,
     unreadable,  ///< The value to test has expired, is truncated or corrupt, or cannot be decrypted.
+    beginning,   ///< The stored value matches, but it may be only the beginning of the request's value.
     yes,
 };
 
@@ -40,8 +41,8 @@ struct RecordFilter {
     std::vector<core::Label> labels;
     std::vector<std::string> statuses;  ///< The recorded response must have one of them, such as "500" or "5xx".
     std::string path;                   ///< Whole consecutive segments of the request's path.
-    SearchTerm search;                  ///< A key, the value of any label, or a request ID.
-    SearchTerm wide_search;  ///< The parameter `q`: as `search`, or a reference, record ID, trace ID or `path`.
+    SearchTerm search;       ///< A key, a label or its value, a request ID, a trace ID, a reference or a record ID.
+    SearchTerm wide_search;  ///< The parameter `q`: as `search` or `path`, or a value whose beginning is stored.
 
     /// Adds the condition of a decoded query parameter. A duration is relative to `now_ms`. Returns an error if the
     /// name is unknown or the value is invalid.

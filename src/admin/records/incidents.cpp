@@ -37,6 +37,7 @@ std::vector<Incident> group_incidents(std::vector<UnknownOutcome> outcomes) {
         std::vector<std::int64_t> durations;
         do {
             ++incident.count;
+            ++incident.instances[item->instance];
             incident.has_receipts = incident.has_receipts && item->has_operation_id;
             incident.until_ms = item->created_ms + 1;
             incident.expires_ms = std::min(incident.expires_ms, item->expires_ms);

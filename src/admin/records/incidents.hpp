@@ -3,6 +3,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <map>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -21,6 +22,7 @@ struct UnknownOutcome {
     std::uint32_t attempt = 1;
     bool has_operation_id = false;
     std::int64_t expires_ms = 0;
+    std::string instance{};
 };
 
 struct Incident {
@@ -33,6 +35,8 @@ struct Incident {
     std::optional<std::int64_t> median_ms{};
     bool has_receipts = true;     ///< Every record has an operation ID.
     std::int64_t expires_ms = 0;  ///< The earliest expiry time.
+    /// The number of records for each value of UnknownOutcome::instance.
+    std::map<std::string, std::size_t> instances{};
 };
 
 /// Groups outcomes that have the same route and cause. A gap of more than a minute between creation times starts a new

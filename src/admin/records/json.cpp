@@ -173,6 +173,7 @@ std::string record_json(const Record& record, const RecordRoutes& routes, const 
                      {"route", routes.name_of(record)},
                      {"state", display_state(record, details)},
                      {"attempt", record.attempt},
+                     {"instance", text_or_null(record.instance)},
                      {"request", request_json(summary)},
                      {"labels", labels_json(summary)},
                      {"created_at", time_or_null(record.created_ms)},
@@ -193,8 +194,9 @@ std::string record_json(const Record& record, const RecordRoutes& routes, const 
     if (const auto names = summary ? routes.missing_labels(record, *summary) : std::vector<std::string>();
         !names.empty())
         out["missing_labels"] = json::array(names.begin(), names.end());
-    if (detail == Detail::full) {
-        if (routes.delivery_of(record) == core::Delivery::async) out["async"] = true;
+    if (details.is_partial_match) out["partial_match"] = true;
+    if (detail != Detail::summary && routes.delivery_of(record) == core::Delivery::async) out["async"] = true;
+    if (detail == Detail::with_response) {
         out["headers"] = response != nullptr ? json::value(headers_json(response->fields)) : json::value();
         if (response != nullptr && !response->trailers.empty()) out["trailers"] = headers_json(response->trailers);
         out["body"] = details.body ? json::value(base::encode_base64(*details.body)) : json::value();
@@ -221,7 +223,7 @@ Task<store::StoreResult<std::optional<std::string>>> load_body(store::Store& sto
 
 Task<store::StoreResult<RecordDetails>> load_details(store::Store& store, const Record& record, Detail detail) {
     RecordDetails details;
-    const bool full = detail == Detail::full;
+    const bool full = detail != Detail::summary;
     if (record.state == State::unknown || (full && record.state == State::in_flight)) {
         const store::FindRequest query{record.id};
         auto request = co_await store.execute(query);
@@ -235,7 +237,7 @@ Task<store::StoreResult<RecordDetails>> load_details(store::Store& store, const 
         details.is_passed = *passed;
         if (core::may_outlive_receipt(record)) details.request->maybe_executed = true;
     }
-    if (full && record.response) {
+    if (detail == Detail::with_response && record.response) {
         auto body = co_await load_body(store, record);
         if (body.has_error()) co_return std::move(body).error();
         details.body = std::move(*body);

@@ -21,8 +21,9 @@ namespace oncegate::admin {
 inline constexpr std::uint64_t max_displayed_body = 8ULL << 20;
 
 enum class Detail : std::uint8_t {
-    summary,  ///< Without headers and body.
-    full,
+    summary,  ///< What a list shows.
+    full,     ///< Everything except the recorded headers and body.
+    with_response,
 };
 
 /// Data that is stored separately from the record.
@@ -30,6 +31,7 @@ struct RecordDetails {
     std::optional<store::DeliveryStatus> request;  ///< The status of the stored request, if any.
     bool is_passed = false;                        ///< It is a dead letter that a newer message has passed.
     std::optional<std::string> body;               ///< The response body, unless it exceeds max_displayed_body.
+    bool is_partial_match = false;                 ///< A filter has compared only the stored beginning of a value.
 };
 
 /// The state that the API reports for an `unknown` record whose stored request is a dead letter.

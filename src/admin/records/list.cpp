@@ -18,6 +18,7 @@
 
 #include "admin/api/json_body.hpp"
 #include "admin/endpoints.hpp"
+#include "admin/records/audit.hpp"
 #include "admin/records/filter.hpp"
 #include "admin/records/incidents.hpp"
 #include "admin/records/json.hpp"
@@ -121,6 +122,7 @@ Task<store::StoreResult<std::vector<Candidate>>> apply_filter(const Services& se
     for (std::size_t i = 0; i < candidates.size(); ++i) {
         if (details[i].has_error()) co_return details[i].error();
         candidates[i].details = std::move(*details[i]);
+        candidates[i].details.is_partial_match = candidates[i].match == FilterMatch::beginning;
     }
     std::erase_if(candidates,
                   [&](const Candidate& each) { return !filter.matches_outcome(each.record, each.details); });
@@ -217,16 +219,47 @@ boost::json::object incident_json(const Incident& incident, const RecordFilter& 
     if (!filter.search.text.empty()) selection["search"] = filter.search.text;
     if (!filter.wide_search.text.empty()) selection["q"] = filter.wide_search.text;
     const auto upstream = route != nullptr ? config.upstreams[route->upstream].name : std::string();
+    boost::json::array instances;
+    for (const auto& [host, count] : incident.instances) {
+        instances.push_back(boost::json::object{
+            {"host", host.empty() ? boost::json::value() : boost::json::value(host)}, {"count", count}});
+    }
     return {{"count", incident.count},
+            {"instances", std::move(instances)},
             {"summary", incident_summary(incident, upstream)},
             {"remedy", incident.has_receipts ? receipts_remedy : incident_remedy(incident.cause)},
             {"expires_at", base::format_time(incident.expires_ms)},
             {"filter", std::move(selection)}};
 }
 
+/// Returns how much of a record the sender asks for with the parameter `response`. The default depends on the role.
+Result<Detail, Response> requested_detail(const Request& request) {
+    const bool may_read_response = request.sender.role == config::AdminRole::write;
+    bool wants_response = may_read_response;
+    for (const auto& [name, value] : query_parameters(request.head)) {
+        if (name != "response") continue;
+        if (value != "true" && value != "false") return problem(400, "The response parameter must be true or false.");
+        wants_response = value == "true";
+    }
+    if (wants_response && !may_read_response) return insufficient_role(request.sender, config::AdminRole::write);
+    return wants_response ? Detail::with_response : Detail::full;
+}
+
+AuditEvent response_read_event(const Services& services, const core::Record& record) {
+    return {.action = "read",
+            .reason = {},
+            .actor = {},
+            .record = base::to_hex(record.id),
+            .key_hash = services.log_ids.encode_record(record.id),
+            .route = record.route,
+            .summary = record.summary};
+}
+
 /// Shows the first record in `ids` that exists. Unless `route` is empty, the record must belong to that route.
 Task<Response> show(const Request& request, std::span<const core::RecordId> ids, std::string_view route,
                     std::string_view not_found_detail) {
+    const auto detail = requested_detail(request);
+    if (detail.has_error()) co_return detail.error();
     auto& store = request.services.store;
     const auto config = request.services.status.config();
     const RecordRoutes routes(config);
@@ -241,9 +274,11 @@ Task<Response> show(const Request& request, std::span<const core::RecordId> ids,
         if (!route.empty() && has_route && !routes.belongs_to(**record, route))
             co_return problem(404, fmt::format("This key belongs to the route '{}'.", name));
         note_missing_owner(request.services, **record);
-        const auto details = co_await load_details(store, **record, Detail::full);
+        const auto details = co_await load_details(store, **record, *detail);
         if (details.has_error()) co_return problem(details.error());
-        co_return json_text_response(record_json(**record, routes, *details, request.services.log_ids, Detail::full));
+        auto response = json_text_response(record_json(**record, routes, *details, request.services.log_ids, *detail));
+        if (*detail != Detail::with_response || !(*record)->response) co_return response;
+        co_return write_audit(request, response_read_event(request.services, **record), {std::move(response), "shown"});
     }
     co_return problem(404, not_found_detail);
 }
@@ -318,7 +353,8 @@ Task<Response> list_incidents(const Request& request) {
                                 record.lease_until_ms,
                                 record.attempt,
                                 core::is_resolved_by_retry(record),
-                                record.expires_ms};
+                                record.expires_ms,
+                                record.instance};
         }
     }
     std::vector<UnknownOutcome> outcomes;

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 #include <boost/json/object.hpp>
+#include <boost/json/parse.hpp>
+#include <boost/json/serialize.hpp>
 #include <chrono>
 #include <limits>
 #include <utility>
@@ -269,14 +271,24 @@ struct Consent {
 
 Consent read_consent(JsonBody& body) { return {body.flag("maybe_executed"), body.flag("out_of_order")}; }
 
+/// Returns the 409 error for a redelivery that needs the flag `member`. Its member `consent` names that flag, so that
+/// the console can refer to its own check box.
+AuditResult missing_consent(std::string_view member, std::string_view outcome, std::string_view detail) {
+    auto result = rejected(409, outcome, detail);
+    auto body = json::parse(result.response.body);
+    body.as_object()["consent"] = member;
+    result.response.body = json::serialize(body);
+    return result;
+}
+
 Task<AuditResult> try_redeliver(const Services& services, const Target& target, const AuditEvent& event,
                                 Consent consent) {
     const auto& record = target.record;
     if (record.state != State::unknown) co_return state_conflict(record);
     if (is_maybe_executed(target.details) && !consent.duplicate &&
         !allows_duplicates(*services.status.config(), record)) {
-        co_return rejected(
-            409, "may have been executed",
+        co_return missing_consent(
+            "maybe_executed", "may have been executed",
             fmt::format("The request may have been executed, and {}. Verify that the upstream did not execute it, "
                         "then retry with \"maybe_executed\": true or --allow-duplicate.",
                         core::may_outlive_receipt(record)
@@ -284,9 +296,10 @@ Task<AuditResult> try_redeliver(const Services& services, const Target& target, 
                             : "the route does not allow duplicates (unknown_outcome: hold)"));
     }
     if (target.details.is_passed && !consent.out_of_order) {
-        co_return rejected(409, "passed",
-                           "A newer event for the same entity was sent, so this one could overwrite its state. If the "
-                           "receiver still needs the event, retry with \"out_of_order\": true or --out-of-order.");
+        co_return missing_consent(
+            "out_of_order", "passed",
+            "A newer event for the same entity was sent, so this one could overwrite its state. If the "
+            "receiver still needs the event, retry with \"out_of_order\": true or --out-of-order.");
     }
     const auto delivers_record = [&](const config::Route& route) { return delivers(route, record); };
     if (std::ranges::none_of(services.status.config()->routes, delivers_record)) {

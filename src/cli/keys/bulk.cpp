@@ -43,7 +43,7 @@ json::array preview_records(const AdminClient& admin, KeysFilter filter, BulkAct
     if (filter.states.empty() && is_release) filter.states = {"unknown"};
     if (filter.states.empty()) filter.states = {"in_flight", "undelivered"};
     auto listing = fetch_records(admin, filter, std::numeric_limits<std::size_t>::max());
-    std::cerr << unreadable_warning(listing.unreadable);
+    std::cerr << unreadable_warning(listing.unreadable) << partial_match_warning(listing.records);
     json::array preview;
     std::set<std::string> ids;
     for (auto& value : listing.records) {
@@ -156,8 +156,8 @@ void print_incidents(const AdminClient& admin, const KeysOptions& options) {
         for (std::size_t i = 0; i < std::min(incidents.size(), max_shown); ++i) {
             const auto& incident = incidents[i].as_object();
             std::cerr << fmt::format(
-                "\n{}\n  {}\n  For each request that executed, record its response:\n    {}\n  {}\n",
-                string_at(incident, "summary"), string_at(incident, "remedy"),
+                "\n{}\n{}  {}\n  For each request that executed, record its response:\n    {}\n  {}\n",
+                string_at(incident, "summary"), format_instances(incident), string_at(incident, "remedy"),
                 single_record_command(options, resolve_arguments),
                 release_advice(options, incident.at("filter").as_object()));
             if (const auto deadline = string_at(incident, "expires_at"); !deadline.empty())

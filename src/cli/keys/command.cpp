@@ -47,12 +47,15 @@ AdminClient make_client(const KeysOptions& options) {
     const bool has_file = !options.config_file.empty();
     auto server = admin_endpoint(has_file && options.admin_url.empty() ? admin.bind : options.admin_url);
     if (!server) throw BadInput(server.error().message);
-    if (!has_file || !options.token_file.empty()) {
-        auto token = read_admin_token(options.token_file);
-        if (!token) throw BadInput(token.error().message);
-        admin.token = std::move(*token);
+    if (has_file && options.token_file.empty()) {
+        // Another token of the file would attribute the changes to its holder.
+        const auto token =
+            std::ranges::find(admin.tokens, config::Admin::default_token_name, &config::AdminToken::name);
+        return AdminClient(std::move(*server), token != admin.tokens.end() ? token->secret : "");
     }
-    return AdminClient(std::move(*server), std::move(admin.token));
+    auto token = read_admin_token(options.token_file);
+    if (!token) throw BadInput(token.error().message);
+    return AdminClient(std::move(*server), std::move(*token));
 }
 
 json::object scope_body(const KeysOptions& options) {
@@ -75,7 +78,8 @@ std::string record_path(const AdminClient& admin, const KeysOptions& options) {
     auto body = scope_body(options);
     json::array parts(options.key.begin(), options.key.end());
     body["key"] = parts.size() == 1 ? parts.front() : json::value(std::move(parts));
-    return "/v1/records/" + url_encode(string_at(parse_response(admin.post("/v1/records/lookup", body)), "id"));
+    const auto record = parse_response(admin.post("/v1/records/lookup?response=false", body));
+    return "/v1/records/" + url_encode(string_at(record, "id"));
 }
 
 json::array field_pairs(const std::vector<std::string>& lines, const std::string& option) {
@@ -129,7 +133,7 @@ ExitCode list_records(const AdminClient& admin, const KeysOptions& options) {
         if (!options.json) std::cout << table.format(records) << std::flush;
     };
     const auto listing = fetch_records(admin, options.filter, options.limit, options.cursor, print_rows);
-    std::cerr << unreadable_warning(listing.unreadable);
+    std::cerr << unreadable_warning(listing.unreadable) << partial_match_warning(listing.records);
     if (options.json) {
         const auto next = listing.next.empty() ? json::value() : json::value(listing.next);
         json::object result{{"records", listing.records}, {"next", next}};
@@ -191,8 +195,10 @@ ExitCode change_records(BulkAction action, const AdminClient& admin, const KeysO
     json::object body;
     if (!filter.states.empty()) body["state"] = filter.states.front();
     // A reference identifies the key, so it also selects the record of a retry that has succeeded since a release.
-    if (!filter.statuses.empty())
-        body["if"] = require_match(admin, parse_response(admin.get(record_path(admin, options))), filter);
+    if (!filter.statuses.empty()) {
+        const auto record = parse_response(admin.get(record_path(admin, options) + "?response=false"));
+        body["if"] = require_match(admin, record, filter);
+    }
     return update_record(admin, options, is_release ? "/release" : "/redeliver", std::move(body));
 }
 

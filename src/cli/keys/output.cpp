@@ -114,6 +114,10 @@ void append_line(std::string& out, std::string_view name, const std::string& val
 bool is_displayable(std::string_view body) { return body.size() <= max_displayed_body && base::is_utf8(body); }
 
 void append_response(std::string& out, const json::object& record) {
+    if (!record.contains("headers")) {
+        if (!text_at(record, "status").empty()) out.append("\n(the headers and the body need the role 'write')\n");
+        return;
+    }
     for (const auto* fields : {record.if_contains("headers"), record.if_contains("trailers")}) {
         if (fields == nullptr || !fields->is_array()) continue;
         for (const auto& pair : fields->get_array()) {
@@ -162,6 +166,28 @@ std::string unreadable_warning(std::size_t count) {
         "{} record{} could not be searched and may also match. The searched values have expired, are truncated or "
         "corrupt, or need an encryption key that this instance lacks.\n",
         count, count == 1 ? "" : "s");
+}
+
+std::string partial_match_warning(const json::array& records) {
+    const auto count = std::ranges::count_if(
+        records, [](const json::value& record) { return record.as_object().contains("partial_match"); });
+    if (count == 0) return {};
+    return fmt::format(
+        "For {} record{}, only the beginning of the value was compared, because the rest is not stored. Such a record "
+        "can belong to another request.\n",
+        count, count == 1 ? "" : "s");
+}
+
+std::string format_instances(const json::object& incident) {
+    const auto* instances = incident.if_contains("instances");
+    if (instances == nullptr) return {};
+    std::vector<std::string> parts;
+    for (const auto& instance : instances->as_array()) {
+        const auto host = display_text(instance.at("host"));
+        parts.push_back(
+            fmt::format("{} ({})", host.empty() ? "not recorded" : host, display_text(instance.at("count"))));
+    }
+    return fmt::format("  Keys by instance: {}\n", fmt::join(parts, ", "));
 }
 
 std::string printable(std::string_view text) { return sanitize(text); }
@@ -252,6 +278,7 @@ std::string format_record(const json::object& record) {
         out, "attempt",
         text_at(record, "attempt") +
             (is_resolved ? " (includes the resolution by an operator, which did not send the request again)" : ""));
+    append_line(out, "instance", text_at(record, "instance"));
     append_line(out, "request", request_line(record, true));
     for (const auto& pair : label_pairs(record)) append_line(out, "label", pair);
     if (const auto* missing = record.if_contains("missing_labels")) {

@@ -33,6 +33,12 @@ std::string display_time(std::string text);
 /// Returns a warning that a filter could not test `count` records, or an empty string if `count` is 0.
 std::string unreadable_warning(std::size_t count);
 
+/// Returns a warning about those of `records` that match a filter only in the beginning of a value, if there are any.
+std::string partial_match_warning(const boost::json::array& records);
+
+/// Returns a line with the instances of a group of unknown outcomes, or an empty string if the API lists none.
+std::string format_instances(const boost::json::object& incident);
+
 /// Escapes the control characters of `text`, which must be valid UTF-8.
 std::string printable(std::string_view text);
 

@@ -1,6 +1,7 @@
 #pragma once
 // The tables and checks that the files of this folder share. load.cpp has the table of the top-level sections.
 
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -11,13 +12,18 @@
 
 namespace oncegate::config {
 
+// admin.cpp
+
+extern const Table<Admin> admin_table;
+void check_admin(const Section& section, Diagnostics& errors, const Admin& admin);
+
 // server.cpp
 
 extern const Table<Server> server_table;
-extern const Table<Admin> admin_table;
 extern const Table<Log> log_table;
 extern const Table<Tracing> tracing_table;
-void check_admin(const Section& section, Diagnostics& errors, const Admin& admin);
+/// Reads a value of the form `ADDRESS:PORT`.
+std::optional<std::string> bind_address(const Node& node, Diagnostics& errors);
 /// Reports listeners, including the admin listener, whose addresses overlap. `root` is the whole document.
 void check_binds(const Node& root, const Admin& admin, Diagnostics& errors);
 

@@ -1,4 +1,4 @@
-// The process-wide sections `server`, `admin`, `log` and `tracing`.
+// The process-wide sections `server`, `log` and `tracing`.
 
 #include <charconv>
 #include <utility>
@@ -35,10 +35,6 @@ void check_admin_overlap(const Node& listener, const Node* admin_node, const std
     if (equal) return errors.add(*admin_node, "{} is already used by the listener{}", admin, line);
     errors.add(*admin_node, "{} overlaps with the listener {}{}; use a different address or port", admin, listener.text,
                line);
-}
-
-std::optional<std::string> bind_address(const Node& node, Diagnostics& errors) {
-    return parse_scalar(node, errors, parse_bind) ? std::optional(node.text) : std::nullopt;
 }
 
 /// An entry of a listener's `tls` setting. `client_ca` and `client_auth` apply to the whole listener, but can be
@@ -245,12 +241,6 @@ constexpr Setting<Server> server_settings[] = {
      "Timeouts for client connections and for shutdown."},
 };
 
-constexpr Setting<Admin> admin_settings[] = {
-    {"bind", member<&Admin::bind>(), text_value("`ADDRESS:PORT`", bind_address), "The address of the admin API."},
-    {"token_file", member<&Admin::token>(), nullable(secret_path), none,
-     "A file that contains the bearer token for the admin API."},
-};
-
 constexpr Setting<Log> log_settings[] = {
     {"level",
      choice<&Log::level, Log::Level::debug, Log::Level::info, Log::Level::warning, Log::Level::error>(
@@ -284,15 +274,11 @@ constexpr Setting<Tracing> tracing_settings[] = {
 }  // namespace
 
 constinit const Table<Server> server_table = server_settings;
-constinit const Table<Admin> admin_table = admin_settings;
 constinit const Table<Log> log_table = log_settings;
 constinit const Table<Tracing> tracing_table = tracing_settings;
 
-void check_admin(const Section& section, Diagnostics& errors, const Admin& admin) {
-    if (section.find("token_file") == nullptr && !base::is_loopback(parse_bind(admin.bind)->host))
-        errors.add(*section.find("bind"), "{} is not a loopback address, so admin.token_file is required", admin.bind);
-    if (admin.token.find_first_of("\r\n") != std::string::npos)
-        errors.add(*section.find("token_file"), "the file must contain only one line, which is the token");
+std::optional<std::string> bind_address(const Node& node, Diagnostics& errors) {
+    return parse_scalar(node, errors, parse_bind) ? std::optional(node.text) : std::nullopt;
 }
 
 void check_binds(const Node& root, const Admin& admin, Diagnostics& errors) {

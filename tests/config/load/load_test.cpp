@@ -192,7 +192,7 @@ TEST_CASE("trailing newlines are stripped from secret files") {
     const auto url = directory.write("url", "postgresql://u:p@h/db\r\n");
     const auto loaded_config = load_valid(listener + "admin: { bind: '0.0.0.0:9901', token_file: '" + token + "' }\n" +
                                           "store: { url_file: '" + url + "' }\n" + upstream_and_route);
-    CHECK(loaded_config.admin.token == "s3cret");
+    CHECK(loaded_config.admin.tokens.at(0).secret == "s3cret");
     CHECK(loaded_config.store.url == "postgresql://u:p@h/db");
 }
 

@@ -314,7 +314,8 @@ class Groups(GroupCase):
         listed = proxy.keys("list")
         self.assertEqual(len(listed.stdout.splitlines()), 4)
         lines = [line.strip() for line in listed.stderr.splitlines()]
-        remedy, _, resolve, _, command = lines[lines.index(slow["summary"]) + 1:][:5]
+        instances, remedy, _, resolve, _, command = lines[lines.index(slow["summary"]) + 1:][:6]
+        self.assertRegex(instances, r"^Keys by instance: \S+ \(2\)$")
         self.assertRegex(resolve, r"^oncegate keys resolve REFERENCE --status STATUS .* --admin ")
         self.assertEqual(remedy, slow["remedy"])
         preview = run_command(*shlex.split(command)[1:], "--reason", "not in the ledger").stdout

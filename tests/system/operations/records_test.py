@@ -63,7 +63,9 @@ class OperatorActions(RecordsCase):
         self.assertEqual(upstream.hits(), 1)
         self.assertIn("resolved by an operator: found in the bank's log", proxy.keys("show", record_id).stdout)
 
-        audit, = audit_events(proxy, 1)
+        audit, read = audit_events(proxy, 2)
+        self.assertEqual((read["action"], read["record"]), ("read", record_id))
+        self.assertNotIn("token", audit)
         expected = {"action": "resolve", "record": record_id, "route": "pay", "outcome": "completed",
                     "reason": "found in the bank's log", "actor": "alice", "from": "127.0.0.1"}
         self.assertEqual({name: audit[name] for name in expected}, expected)
