@@ -2,11 +2,12 @@
 const token_name = 'oncegate admin token';
 const timeout_ms = 15000;
 
-/** A failed call. `status` is 0 if no response arrived. */
+/** A failed call. `status` is 0 if no response arrived. `consent` names the flag that a redelivery lacks. */
 export class ApiError extends Error {
-  constructor(status, message) {
+  constructor(status, message, consent) {
     super(message);
     this.status = status;
+    this.consent = consent;
   }
 }
 
@@ -30,7 +31,8 @@ export async function call_api(path, payload) {
   // A gateway in front of the admin listener can send an error page of its own.
   const body = response.headers.get('Content-Type')?.includes('json') ? JSON.parse(text) : null;
   if (response.ok && body) return body;
-  throw new ApiError(response.status, body?.detail ?? `The admin API responded with status ${response.status}.`);
+  const message = body?.detail ?? `The admin API responded with status ${response.status}.`;
+  throw new ApiError(response.status, message, body?.consent);
 }
 
 /**

@@ -1,8 +1,10 @@
 // The dialogs that change records. A change applies only if the record is still as the operator saw it.
 import { change_record, list_records } from './api.js';
-import { $, $$, fill, format_count, is_incomplete, make, plural, words } from './dom.js';
 import {
-  describe_progress, describe_unreadable, make_identifiers, make_record_table, request_line,
+  $, $$, fill, format_count, is_incomplete, make, mark_truncated, max_path_bytes, plural, words,
+} from './dom.js';
+import {
+  describe_partial_matches, describe_progress, describe_unreadable, make_identifiers, make_record_table, request_line,
 } from './record_table.js';
 
 const bulk_max = 2000;
@@ -30,11 +32,34 @@ const release_warnings = {
 const duplicate_warning = 'The upstream may already have executed a selected request whose route allows duplicates, so '
   + 'it is sent in any case.';
 
-/** The boxes of a redelivery, and whether a record needs each of them. */
+const truncation_warning = 'A value that ends with … is incomplete. If you searched for it, only the beginning was '
+  + 'compared, so this record can belong to another request.';
+
+/** The boxes of a redelivery: whether a record needs each of them, and why a redelivery without it is refused. */
 const consents = {
-  maybe_executed: ({ delivery }) => delivery.needs_consent,
-  out_of_order: ({ delivery }) => delivery.order?.passed,
+  maybe_executed: {
+    is_needed: ({ delivery }) => delivery.needs_consent,
+    refusal: 'The upstream may already have executed this request. If the data of your service shows that it did not',
+  },
+  out_of_order: {
+    is_needed: ({ delivery }) => delivery.order?.passed,
+    refusal: 'A newer event for the same entity was sent. If the receiver still needs this one',
+  },
 };
+
+const consent_label = (dialog, name) => $(`[name=${name}]`, dialog).closest('label');
+
+/** Returns the message for a failed change. The API's own message for a missing consent names no part of the dialog. */
+function describe_failure(dialog, { consent, message }) {
+  if (!Object.hasOwn(consents, consent)) return message;
+  const label = consent_label(dialog, consent);
+  label.hidden = false;  // The record may not have needed the box when it was read.
+  return `${consents[consent].refusal}, redeliver it with the box “${label.textContent.trim()}” selected.`;
+}
+
+const has_truncated_value = ({ request, labels }) => Boolean(request)
+  && (mark_truncated(request.path, max_path_bytes) !== request.path
+    || [request.request_id, ...Object.values(labels)].some(is_incomplete));
 
 function warnings_for(action, records) {
   const allows_duplicate = ({ delivery }) => delivery.maybe_executed && !delivery.needs_consent;
@@ -44,10 +69,10 @@ function warnings_for(action, records) {
   return Object.entries(release_warnings).filter(([effect]) => effects.includes(effect)).map(([, text]) => text);
 }
 
-function show_warning(dialog, action, records, first_warnings = []) {
-  fill($('.warning', dialog), [...first_warnings, ...warnings_for(action, records)].join(' '));
-  for (const [name, is_needed] of Object.entries(consents)) {
-    $(`[name=${name}]`, dialog).closest('label').hidden = action !== 'redeliver' || !records.some(is_needed);
+function show_warning(dialog, action, records, first_warning) {
+  fill($('.warning', dialog), [first_warning, ...warnings_for(action, records)].filter(Boolean).join(' '));
+  for (const [name, { is_needed }] of Object.entries(consents)) {
+    consent_label(dialog, name).hidden = action !== 'redeliver' || !records.some(is_needed);
   }
 }
 
@@ -97,7 +122,7 @@ export async function confirm_change(action, record) {
   fill(submit, `${verb} ${noun}`);
   submit.className = action === 'release' ? 'danger' : 'primary';
   fill($('.subject', dialog), [make('code', request_line(record)), ' ', make_identifiers(record)]);
-  show_warning(dialog, action, [record]);
+  show_warning(dialog, action, [record], has_truncated_value(record) && truncation_warning);
   $('fieldset', dialog).hidden = $('fieldset', dialog).disabled = action !== 'resolve';
   let message = null;
   let is_busy = false;
@@ -118,7 +143,7 @@ export async function confirm_change(action, record) {
       message = `The ${noun} was ${done}: ${request_line(record)}`;
       dialog.close();
     } catch (error) {
-      fill($('.error', dialog), error.message);
+      fill($('.error', dialog), describe_failure(dialog, error));
     }
     set_busy(false);
     if (dialog.open && !document.activeElement.matches('input, textarea')) submit.focus();
@@ -145,9 +170,6 @@ function sort_by_position(records) {
 /** Returns whether a condition of a filter has only the stored beginning of a value, as the link of a long label does. */
 const has_incomplete_value = ([name, value]) => ['label', 'search', 'request_id'].includes(name)
   && is_incomplete(name === 'label' ? value.slice(value.indexOf('=') + 1) : value);
-
-const incomplete_warning = 'A value in the filter is incomplete, because a record stores only its beginning. Other '
-  + 'requests whose value has the same beginning are selected too, so check each record.';
 
 /** Shows the parts of the bulk dialog that belong to a stage: 'listing', 'preview', 'running' or 'finished'. */
 function show_stage(dialog, stage) {
@@ -184,14 +206,14 @@ async function show_preview(dialog, action, filter, run) {
     selected.length < records.length && ` Left out ${plural(records.length - selected.length, 'record')}. ${rule}`,
     next && ` The preview ends after ${format_count(bulk_max)} matches. Repeat the operation for the rest.`,
     describe_unreadable(result),
-    filter.has('search') && ' Here, the search text matches only a key, a label value or a request ID. To select '
-      + 'records by their path, use the Path filter instead.',
+    filter.has('search') && ' Here, the search text selects no record by its path or by the beginning of a long '
+      + 'value. To select records by their path, use the Path filter instead.',
   ]);
   if (selected.length === 0) return selected;
   const Result = ({ delivery }) => make('td.outcome', [
     'pending', delivery?.maybe_executed && '; may have executed', delivery?.order?.passed && '; passed by a newer event']);
   fill($('.scroll', dialog), make_record_table(selected, ['Request', 'Labels', 'State', 'Created'], { Result }));
-  show_warning(dialog, action, selected, [...filter].some(has_incomplete_value) ? [incomplete_warning] : []);
+  show_warning(dialog, action, selected, describe_partial_matches(selected));
   const count = String(selected.length);
   fill($('.prompt', dialog), `Type ${count} to confirm`);
   const submit = $('[type=submit]', dialog);
@@ -217,7 +239,8 @@ async function apply_all(dialog, action, records, values, run) {
       const result = [404, 409, 412].includes(error.status) ? 'skipped' : 'failed';
       counts[result] += 1;
       run.stopped ||= result === 'failed';
-      fill(cells[index], [make(result === 'failed' ? 'span.bad' : 'span.warn', `${result}: `), error.message]);
+      const title = make(result === 'failed' ? 'span.bad' : 'span.warn', `${result}: `);
+      fill(cells[index], [title, describe_failure(dialog, error)]);
     }
     progress.value = index + 1;
     fill($('.result', dialog), `${format_count(index + 1)} of ${format_count(records.length)}`);

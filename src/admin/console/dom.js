@@ -22,22 +22,28 @@ export function make(selector, content, properties = {}) {
   return element;
 }
 
-/** Identifies a link. Rows can share a link, such as a label, so the result includes the first link of its row. */
-const link_identity = (link) => `${link.href} ${link.closest('tr')?.querySelector('a')?.href}`;
+/**
+ * Returns the values that identify a link, starting with the most exact one. Rows can share a link, such as a label, so
+ * the first value includes the first link of its row. A link whose URL changes can add further values as `identities`.
+ */
+const link_identities = (link) =>
+  [`${link.href} ${link.closest('tr')?.querySelector('a')?.href}`, ...link.identities ?? []];
 
 /** Sets an element's content. To preserve the text selection and the focus, it replaces only what has changed. */
 export function fill(element, content) {
   const nodes = to_nodes(content);
   const previous = [...element.childNodes];
   const focused = element.contains(document.activeElement) && document.activeElement.href
-    && link_identity(document.activeElement);
+    && link_identities(document.activeElement);
   nodes.forEach((node, index) => {
     if (!previous[index]) element.append(node);
     else if (!previous[index].isEqualNode(node)) previous[index].replaceWith(node);
   });
   for (const node of previous.slice(nodes.length)) node.remove();
   if (focused && !element.contains(document.activeElement)) {
-    $$('a', element).find((link) => link_identity(link) === focused)?.focus({ preventScroll: true });
+    const links = $$('a', element);
+    focused.map((identity) => links.find((link) => link_identities(link).includes(identity)))
+      .find(Boolean)?.focus({ preventScroll: true });
   }
 }
 

@@ -270,12 +270,22 @@ function make_deadline(incidents, complete) {
     '. After a key expires, a retry can execute its request again.']);
 }
 
+/** The period of a group changes when it gains or loses a key, so its link also has identities without it. */
+function make_incident_link(summary, filter) {
+  const cause = `${filter.route} ${filter.reason}`;
+  return make('a', summary, { href: records_url(filter), identities: [`${cause} ${filter.since}`, cause] });
+}
+
+const describe_instances = (instances) => instances && 'Keys by instance: '
+  + instances.map(({ host, count }) => `${host ?? 'not recorded'} (${format_count(count)})`).join(', ');
+
 /** Returns the largest groups of unknown outcomes. Each links to its records, where the bulk actions are. */
 async function make_incidents() {
   const max_shown = 5;
   const { incidents, complete } = await call_api('/v1/incidents?state=blocked');
-  const entries = incidents.slice(0, max_shown).map(({ summary, remedy, filter: { label, ...filter } }) => make_entry(
-    make('a', summary, { href: records_url(filter) }), make('span.muted', make_time(filter.since)),
+  const shown = incidents.slice(0, max_shown);
+  const entries = shown.map(({ summary, remedy, instances, filter: { label, ...filter } }) => make_entry(
+    make_incident_link(summary, filter), make('span.muted', make_time(filter.since)), describe_instances(instances),
     `Route ${filter.route}. These requests may have executed. Check each one in the data of your service, then `
       + 'resolve those that did and release the others.',
     remedy));

@@ -5,7 +5,7 @@ import { $, $$, fill, format_clock, format_count, make, recover_focus } from './
 import {
   count_attention, describe_upstream_outage, set_up_overview, show_attention, show_overview,
 } from './overview.js';
-import { open_record, refresh_record, set_up_record } from './record.js';
+import { close_response, open_record, refresh_record, set_up_record } from './record.js';
 import {
   is_list_updating, open_records, refresh_records, set_up_records, show_attention_link, show_route_names,
 } from './records.js';
@@ -51,7 +51,7 @@ function read_url() {
 
 function show_error(error) {
   if (!(error instanceof ApiError)) throw error;
-  if (error.status === 401) return show_sign_in();
+  if (error.status === 401) return show_sign_in(error);
   page_failed = error.status === 0 || error.status === 503;
   fill($('#error'), error.message);
 }
@@ -154,12 +154,14 @@ async function poll() {
   const { name, window } = read_url();
   const overview = await call_api(`/v1/overview?window=${window}`).catch((error) => error);
   if (number !== poll_number) return;
-  if (overview.status === 401) return show_sign_in();
+  if (overview.status === 401 || (overview.status === 403 && has_token())) return show_sign_in(overview);
   const failed = overview instanceof Error;
   document.body.classList.toggle('disconnected', failed);
   if (failed) {
     show_state('Disconnected', 'bad', `${overview.message} The console keeps retrying.`);
   } else {
+    // Behind a load balancer, an instance of the previous release can respond. It has no roles.
+    show_operator(overview.operator ?? { role: 'write' });
     // The operator can restart the instance with or without --observe while the page is open.
     if (observing !== (overview.store.type === 'none')) [observing, connected] = [!observing, false];
     // The next poll does not wait for the page, because a slow store or a long search would freeze all figures.
@@ -181,6 +183,16 @@ async function poll() {
   if (number === poll_number) poll_timer = setTimeout(poll, poll_ms);
 }
 
+/** Shows who is signed in. The style sheet shows the actions and the recorded response only for `write`. */
+function show_operator({ token, role }) {
+  fill($('#operator'), token && `${token} (${role})`);
+  $('#operator').hidden = !token;
+  document.body.classList.toggle('may-write', role === 'write');
+  if (role === 'write') return;
+  close_response();
+  for (const dialog of $$('dialog')) dialog.close();
+}
+
 function set_connected(value) {
   connected = value;
   $('#login').hidden = connected;
@@ -190,14 +202,14 @@ function set_connected(value) {
   $('#sign-out').hidden = !connected || !has_token();
 }
 
-function show_sign_in() {
+function show_sign_in(error) {
   clearTimeout(poll_timer);
   poll_number += 1;
-  fill($('#login .error'), has_token() ? 'The token is invalid.' : '');
+  fill($('#login .error'), has_token() && (error.status === 401 ? 'The token is invalid.' : error.message));
   forget_token();
+  show_operator({});
   set_connected(false);
   for (const page of $$('.page')) page.hidden = true;
-  for (const dialog of $$('dialog')) dialog.close();
   show_state('Not signed in', 'plain');
   finish_update();
   $('#login input').focus();

@@ -7,10 +7,8 @@ import {
   attention_states, display_state, has_recorded_error, make_labels, make_state, records_url, request_id_name,
   request_line,
 } from './record_table.js';
-import { format_response } from './response.js';
+import { format_response, make_download } from './response.js';
 
-/** A record with a larger response is reloaded only as often as a list. */
-const max_polled_body_bytes = 65536;
 const advice = {
   unknown: 'The upstream may have executed this request, and only the data of your service can show that it did not. '
     + 'If it did, resolve the record with the response that the client should receive. If it did not, release the key '
@@ -43,6 +41,7 @@ const pending_causes = [
 let wanted_id = null;
 let displayed = null;
 let redelivery_notice = null;
+let response_number = 0;  // Increases whenever a response that is being read is no longer wanted.
 
 const has_unknown_outcome = (record) => record.state === 'unknown';
 const is_resolvable = (record) => has_unknown_outcome(record) || record.state === 'undelivered';
@@ -111,6 +110,12 @@ function describe_attempt({ attempt, cause }) {
     : '(can include steps that do not send the request again, such as an outcome probe)')];
 }
 
+/** The count of deliveries can start again, but the record's attempt number cannot. */
+function describe_deliveries({ attempt, delivery }) {
+  if (!delivery || delivery.attempts >= attempt) return delivery?.attempts;
+  return [delivery.attempts, ' ', make('span.muted', '(since the last redelivery, if there was one)')];
+}
+
 function describe_labels(record) {
   if (!record.request) return make('span.muted', 'The labels and the other details of the request are not available.');
   const labels = make_labels(record);
@@ -122,7 +127,7 @@ function describe_labels(record) {
     make('code', 'record: { labels: { order: "json:/order_id" } }'), '.']);
 }
 
-function show_record(record, requests, response) {
+function show_record(record, requests) {
   const { request, delivery } = record;
   fill($('#record h1'), request_line(record));
   fill($('#record-state'), make_state(record));
@@ -135,15 +140,15 @@ function show_record(record, requests, response) {
     'Request or trace ID': request_id_name(record) === 'request or trace ID' && request.request_id,
   }));
   fill($('#details'), make_terms({
-    Reason: record.reason, Attempt: describe_attempt(record),
-    'Delivery attempts': delivery?.attempts, 'Last delivery': delivery?.reason !== record.reason && delivery?.reason,
+    Reason: record.reason, Attempt: describe_attempt(record), Instance: record.instance ?? 'not recorded',
+    'Delivery attempts': describe_deliveries(record),
+    'Last delivery': delivery?.reason !== record.reason && delivery?.reason,
     Reference: make('code', record.key_hash), 'Trace ID': record.trace_id && make('code', record.trace_id),
     'Operation ID': record.operation_id && make('code', record.operation_id),
     'Record ID': make('code', record.id), Fingerprint: make('code', record.fingerprint),
   }));
   fill($('#timeline'), build_timeline(record, requests).map(make_event));
   $('#response').hidden = !record.status;
-  fill($('#response pre'), response);
   for (const button of $$('#record [data-action]')) button.hidden = !allowed_actions(record)[button.dataset.action];
 }
 
@@ -155,15 +160,39 @@ function update_notice() {
   if (has_failed && $('#notice').textContent === redelivery_notice) fill($('#notice'), '');
 }
 
+export function close_response() {
+  $('#response').open = false;
+  response_number += 1;
+  fill($('#response pre'), '');
+  const link = $('#response a');
+  URL.revokeObjectURL(link.href);
+  link.hidden = true;
+}
+
+/** Reads the response only when the operator opens it, because each read is written to the audit log. */
+async function open_response() {
+  const number = ++response_number;
+  fill($('#response pre'), 'Loading…');
+  try {
+    const record = await call_api(`/v1/records/${displayed.id}`);
+    const text = record.status ? await format_response(record) : 'The record no longer has a response.';
+    if (number !== response_number) return;
+    fill($('#response pre'), text);
+    if (record.body) Object.assign($('#response a'), make_download(record), { hidden: false });
+  } catch (error) {
+    if (number === response_number) fill($('#response pre'), error.message);
+  }
+}
+
 async function load(id) {
   const path = `/v1/records/${id}`;
   try {
-    const [record, { events }] = await Promise.all([call_api(path), call_api(`${path}/events`)]);
-    const response = record.status && await format_response(record);
+    const [record, { events }] = await Promise.all([call_api(`${path}?response=false`), call_api(`${path}/events`)]);
     if (id !== wanted_id) return;
+    if (record.completed_at !== displayed?.completed_at) close_response();
     displayed = record;
     set_read_time('record', Date.now());
-    show_record(record, events, response);
+    show_record(record, events);
   } catch (error) {
     if (id !== wanted_id) return;
     if (error.status !== 404) throw error;
@@ -181,6 +210,7 @@ async function load(id) {
 export async function open_record({ id }) {
   wanted_id = /^([0-9a-f]{32}){1,2}$/.test(id) ? id : null;
   displayed = null;
+  close_response();
   set_read_time('record', undefined);
   $('#record').classList.add('unloaded');
   if (!wanted_id) throw new ApiError(404, 'The URL has no valid record ID or reference.');
@@ -188,11 +218,12 @@ export async function open_record({ id }) {
 }
 
 /** Reloads the record. It can be released in any state, and a retry creates it again if it is missing. */
-export async function refresh_record(stale) {
-  if (wanted_id && (stale || !(displayed?.body_bytes > max_polled_body_bytes))) await load(wanted_id);
+export async function refresh_record() {
+  if (wanted_id) await load(wanted_id);
 }
 
 export function set_up_record({ navigate, report_errors }) {
+  $('#response').addEventListener('toggle', ({ target }) => (target.open ? open_response() : close_response()));
   for (const button of $$('#record [data-action]')) {
     button.addEventListener('click', () => report_errors(async () => {
       const { action } = button.dataset;

@@ -35,6 +35,13 @@ export const describe_progress = ({ next, searched_until }) =>
 export const describe_unreadable = ({ unreadable }) =>
   unreadable > 0 && ` ${plural(unreadable, 'record')} could not be compared with the filter and may also match.`;
 
+/** Returns a warning about the records that match a filter only in the beginning of a value, if there are any. */
+export function describe_partial_matches(records) {
+  const count = records.filter((record) => record.partial_match).length;
+  return count > 0 && `For ${plural(count, 'record')}, the stored value is incomplete, so only the beginning was `
+    + 'compared. Such a record can belong to another request, so check each one.';
+}
+
 /** Returns the method and path. A record without a summary, such as a tombstone, has only a reference. */
 export const request_line = ({ request, key_hash }) =>
   (request ? `${request.method} ${mark_truncated(request.path, max_path_bytes)}` : key_hash);

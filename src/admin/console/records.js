@@ -3,7 +3,9 @@ import { set_read_time } from './age.js';
 import { list_records } from './api.js';
 import { start_bulk_change } from './changes.js';
 import { $, $$, fill, make, plural } from './dom.js';
-import { describe_progress, describe_unreadable, make_record_table, records_url } from './record_table.js';
+import {
+  describe_partial_matches, describe_progress, describe_unreadable, make_record_table, records_url,
+} from './record_table.js';
 
 const page_size = 50;
 const search_time_ms = 5000;
@@ -61,6 +63,7 @@ function show_list() {
     failed: ' The search failed, so this result is incomplete.',
     idle: next && ' The search is not finished.',
   }[phase];
+  fill($('#partial-matches'), describe_partial_matches(records));
   fill($('#results'), records.length > 0 ? make_record_table(records) : finished && make_empty_result(list));
   fill($('#result-count'), [
     records.length > 0 && `${plural(records.length, 'record')}${finished ? '' : ' so far'}.`,

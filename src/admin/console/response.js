@@ -1,4 +1,4 @@
-// Converts a recorded response to text.
+// Converts a recorded response to text, and its body to a file.
 const displayed_bytes = 65536;
 /** The admin API omits a larger body. */
 const max_body_bytes = 8 << 20;
@@ -6,6 +6,7 @@ const max_body_bytes = 8 << 20;
 const input_bytes = 1024;
 /** The names that DecompressionStream has for a coding. Some servers omit the zlib wrapper from `deflate`. */
 const formats = new Map([['deflate', ['deflate', 'deflate-raw']], ['br', ['brotli']]]);
+const extensions = new Map([['br', 'br'], ['gzip', 'gz'], ['zstd', 'zst']]);
 
 const to_bytes = (binary) => Uint8Array.from(binary, (byte) => byte.charCodeAt(0));
 
@@ -53,20 +54,29 @@ async function format_body({ headers, body, body_bytes }) {
   const binary = atob(body ?? '');
   const coding = binary && content_coding(headers);
   const to_text = (bytes) => decode_text(bytes, declared_charset(headers)).replaceAll('\r\n', '\n');
-  const raw = to_bytes(binary.slice(0, displayed_bytes));
-  const raw_text = to_text(raw) + (body_bytes > raw.length ? `\n(${body_bytes - raw.length} more bytes)` : '');
-  if (!coding) return raw_text;
+  if (!coding) {
+    const raw = to_bytes(binary.slice(0, displayed_bytes));
+    return to_text(raw) + (body_bytes > raw.length ? `\n(${body_bytes - raw.length} more bytes)` : '');
+  }
   for (const format of formats.get(coding) ?? [coding]) {
     const bytes = await decompress(binary, format).catch(() => null);
     if (!bytes) continue;
     return to_text(bytes.subarray(0, displayed_bytes))
       + (bytes.length > displayed_bytes ? `\n(only the first ${displayed_bytes} decompressed bytes are shown)` : '');
   }
-  return `(${body_bytes} bytes that this browser cannot decompress as ${coding})\n${raw_text}`;
+  return `(${body_bytes} bytes that this browser cannot decompress as ${coding}; download them instead)`;
 }
 
 /** Returns the status, headers, body and trailers of a record that has a response. */
 export async function format_response(record) {
   const lines = (fields) => (fields ?? []).map(([name, value]) => `${name}: ${value}\n`).join('');
   return `${record.status}\n${lines(record.headers)}\n${await format_body(record)}\n${lines(record.trailers)}`;
+}
+
+/** Returns the `href` and `download` of a link to the body as it was recorded. The caller must revoke the URL. */
+export function make_download({ key_hash, headers, body }) {
+  // With its own type, an HTML body could run as a page of the console's origin.
+  const blob = new Blob([to_bytes(atob(body))], { type: 'application/octet-stream' });
+  const extension = extensions.get(content_coding(headers)) ?? 'bin';
+  return { href: URL.createObjectURL(blob), download: `${key_hash}.${extension}` };
 }

@@ -1,21 +1,16 @@
 // The search box, and the policy page with its lookup by idempotency key.
 import { set_read_time } from './age.js';
-import { call_api, list_records } from './api.js';
+import { call_api } from './api.js';
 import { $, $$, fill, make } from './dom.js';
 import { record_url, records_url } from './record_table.js';
 
 /** Returns the URL of the page that shows what `text` identifies. */
 async function find(text) {
-  // The text has the form of a displayed label, but a key or a label value can also contain an equals sign.
-  if (/^[a-z][a-z0-9_]*=[^=]/.test(text)) {
-    const { records } = await list_records({ q: text }, { limit: 1 });
-    return records_url(records.length > 0 ? { q: text } : { label: text });
-  }
   // This matches the JSON member, the end of `detail` and the Idempotency-Reference header, even if they are escaped.
   const quoted = /reference\W+([0-9a-f]{32})\b/i.exec(text)?.[1];
   const id = quoted ?? /^\W*((?:[0-9a-f]{32}){1,2})\W*$/i.exec(text)?.[1];
   try {
-    if (id) return record_url(await call_api(`/v1/records/${id.toLowerCase()}`));
+    if (id) return record_url(await call_api(`/v1/records/${id.toLowerCase()}?response=false`));
   } catch (error) {
     // A key, a label or a trace ID can look like a reference.
     if (error.status !== 404) throw error;
@@ -66,6 +61,7 @@ export function set_up_search({ navigate, report_errors }) {
     const { route, key } = Object.fromEntries(new FormData(event.target));
     const inputs = $$('#scope input').filter(({ value }) => value);
     const scope = Object.fromEntries(inputs.map(({ name, value }) => [name, value]));
-    report_errors(async () => navigate(record_url(await call_api('/v1/records/lookup', { route, scope, key }))));
+    const look_up = () => call_api('/v1/records/lookup?response=false', { route, scope, key });
+    report_errors(async () => navigate(record_url(await look_up())));
   });
 }

@@ -5,6 +5,7 @@ import gzip
 import hmac
 import json
 import pathlib
+import socket
 import time
 import urllib.parse
 import zlib
@@ -14,6 +15,7 @@ import pytest
 from tests.harness.client import keyed
 from tests.harness.http import response_bytes
 from tests.harness.page_case import PageCase
+from tests.harness.records_case import audit_events
 from tests.harness.upstream import CLOSE, Gate
 from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
@@ -65,6 +67,11 @@ class ConsoleCase(PageCase):
         self.click(f"#record [data-action={action}]")
         self.enter("#change [name=reason]", "checked")
         self.browser.press("Enter")
+
+    def response_text(self):
+        self.click("#response summary")
+        wait_until(lambda: self.element("#response pre", "textContent")[:1].isdigit(), "the response is shown")
+        return self.element("#response pre", "textContent")
 
     def dialog_text(self):
         return self.element("#change", "open") and self.element("#change", "innerText") or ""
@@ -181,6 +188,47 @@ class CurrentData(ConsoleCase):
         self.assertRegex(self.text("#outage"), r"^The upstream svc is failing\.")
 
 
+class SignIn(ConsoleCase):
+    def sign_in(self, token):
+        wait_until(lambda: self.text("#login"), "the form is shown")
+        self.enter("#login input", token)
+        self.browser.press("Enter")
+
+    def test_the_console_offers_only_what_the_role_allows(self):
+        self.app.respond_once(response_bytes(201, b"paid", [("Set-Cookie", "session=customer")]))
+        self.pay("paid")
+        self.block("k")
+        paid, blocked = (f"#/records/{self.record(key)['id']}" for key in ("paid", "k"))
+        tokens = {}
+        for name, role in ("prometheus", "metrics"), ("support", "read"), ("alice", "write"):
+            pathlib.Path(self.directory, name).write_text(f"token of {name}", encoding="ascii")
+            tokens[name] = {"role": role, "file": f"{self.directory}/{name}"}
+        self.assertEqual(self.gate.run_reload({**self.settings, "admin": {"tokens": tokens}}).returncode, 0)
+        self.open("#/records")
+        self.sign_in("token of prometheus")
+        self.assert_shows("#login .error", "needs the role 'read'")
+
+        self.sign_in("token of support")
+        self.assert_shows("#operator", "support (read)")
+        for fragment, selector, text in (("#/records", "#result-count", "2 records."),
+                                         (blocked, "#record-state", "unknown"), (paid, "#record-state", "201")):
+            self.open(fragment)
+            self.assert_shows(selector, text)
+            self.assertEqual(self.text("[data-action], #response, #error"), "")
+
+        del tokens["support"]
+        self.assertEqual(self.gate.run_reload({**self.settings, "admin": {"tokens": tokens}}).returncode, 0)
+        self.sign_in("token of alice")
+        self.assert_shows("#operator", "alice (write)")
+        self.assert_shows("#record [data-action]", "Release")
+        self.assertIn("session=customer", self.response_text())
+        self.open(blocked)
+        self.assert_shows("#record-state", "unknown")
+        self.submit_change("release")
+        self.assertEqual([(event["action"], event["token"]) for event in audit_events(self.gate, 2)],
+                         [("read", "alice"), ("release", "alice")])
+
+
 @pytest.mark.full
 class Changes(ConsoleCase):
     def test_a_stalled_change_cannot_be_dismissed_before_its_result(self):
@@ -236,13 +284,13 @@ class Values(ConsoleCase):
                 ("gzip", gzip.compress(text.encode()), text), ("deflate", zlib.compress(text.encode()), text),
                 ("Deflate", zlib.compress(text.encode())[2:-4], text),
                 ("gzip", gzip.compress(b"x" * 50_000_000), "\n" + "x" * 65536 + "\n(only the first 65536"),
-                ("gzip", b"damaged", "(7 bytes that this browser cannot decompress as gzip)\ndamaged"))):
+                ("gzip", b"damaged", "(7 bytes that this browser cannot decompress as gzip; download them instead)"))):
             with self.subTest(coding=coding, size=len(body)):
                 self.app.respond_once(response_bytes(201, body, [("Content-Encoding", coding)]))
                 self.pay(f"k{number}", target=f"/pay/{number}")
                 self.open(f"#/records/{self.record(f'k{number}')['id']}")
                 self.assert_shows("#record h1", f"/pay/{number}")
-                self.assertIn(expected, self.element("#response pre", "textContent"))
+                self.assertIn(expected, self.response_text())
 
     def test_a_truncated_value_is_marked_and_found_but_not_released(self):
         order, segment = "é" * 100, "x" * 300
@@ -265,6 +313,43 @@ class Values(ConsoleCase):
         self.open("#/records?q=short")
         self.assert_shows("#results", "completed")
         self.assertNotIn("…", self.text("#results"))
+
+    def test_a_body_that_cannot_be_decoded_is_offered_as_a_download(self):
+        body = b"\x28\xb5\x2f\xfdraw bytes"
+        self.open("#/")
+        self.browser.evaluate("""{
+            const create = URL.createObjectURL;
+            URL.createObjectURL = (blob) => create(window.saved = blob);
+            window.DecompressionStream = class { constructor() { throw new TypeError('unsupported'); } };
+        }; 0""")
+        for coding, extension in ("br", ".br"), ("zstd", ".zst"):
+            self.app.respond_once(response_bytes(201, body, [("Content-Encoding", coding)]))
+            self.pay(coding, target=f"/pay/{coding}")
+            record = self.record(coding)
+            self.open(f"#/records/{record['id']}")
+            self.assert_shows("#record h1", f"/pay/{coding}")
+            text = self.response_text()
+            self.assertIn(f"cannot decompress as {coding}", text)
+            self.assertNotIn("raw bytes", text)
+            self.assertEqual(self.text("#response a"), "Download the body")
+            self.assertEqual(self.element("#response a", "download"), record["key_hash"] + extension)
+            self.assertEqual(bytes(self.browser.evaluate("saved.bytes().then((bytes) => [...bytes])")), body)
+
+    def test_a_match_of_only_the_beginning_is_explained(self):
+        warning, other_order = "only the beginning", "x" * 128 + "never sent"
+        self.block("long", order="x" * 128 + "sent")
+        self.assertIn(warning, self.gate.keys("list", other_order).stderr)
+        self.assertNotIn(warning, self.gate.keys("list", "long").stderr)
+        self.open("#/records?q=long")
+        self.assert_shows("#result-count", "1 record.")
+        self.assertNotIn(warning, self.text("#records"))
+        self.open(f"#/records?q={other_order}")
+        self.assert_shows("#records", warning)
+        self.click("#results td.request a")
+        for action in "release", "resolve":
+            self.click(f"#record [data-action={action}]")
+            self.assertIn(warning, self.dialog_text())
+            self.element("#change", "close()")
 
     def test_joiners_stay_unless_they_can_only_disguise_a_value(self):
         persian, family = "می\u200cخواهم", "👨\u200d👩\u200d👧"
@@ -307,6 +392,50 @@ class Explanations(ConsoleCase):
         self.assert_shows("#result-count", "1 record.")
         self.assertNotIn("incomplete", self.preview_release())
 
+    def test_a_bulk_release_selects_what_a_search_lists(self):
+        self.block("a", order="OLD1")
+        self.block("b", order="OLD2")
+        record = self.record("a")
+        for text in "order=OLD1", record["key_hash"], record["id"], record["trace_id"]:
+            self.open("#/records")
+            self.assert_shows("#result-count", "2 records.")
+            self.open("#/records?q=" + urllib.parse.quote(text))
+            self.assert_shows("#result-count", "1 record.")
+            self.assertRegex(self.preview_release(), "(?s)Selected 1 record.*OLD1")
+
+    def test_a_redelivery_without_a_box_points_to_it_and_restarts_the_count(self):
+        self.add_queue("held", unknown_outcome="hold")
+        self.app.respond_with(CLOSE)
+        self.pay("k", "k", "/held")
+        self.open("#/records?state=undelivered")
+        self.assert_shows("#result-count", "1 record.")
+        self.click("#records [data-action=redeliver]")
+        self.assert_shows("#bulk form", "Selected 1 record")
+        self.enter("#bulk [name=reason]", "checked")
+        self.enter("#bulk [name=count]", "1")
+        self.browser.press("Enter")
+        self.assert_shows("#bulk td.outcome", "with the box “Also redeliver requests that the upstream may")
+        self.assertNotRegex(self.text("#bulk td.outcome"), "maybe_executed|--allow")
+
+        self.open_record("k", "undelivered")
+        self.assertNotIn("redelivery", self.text("#details"))
+        self.click("#record [data-action=redeliver]")
+        self.element("#change [name=maybe_executed]", "click()")
+        self.enter("#change [name=reason]", "checked")
+        self.browser.press("Enter")
+        self.assert_shows("#details", "Delivery attempts 1 (since the last redelivery")
+
+    def test_the_focus_stays_on_a_group_that_gains_a_key(self):
+        self.block("a")
+        self.open("#/")
+        self.assert_shows("#attention", f"Keys by instance: {socket.gethostname()} (1)")
+        self.element("#attention li a", "focus()")
+        self.block("b")
+        wait_until(lambda: "2 keys" in self.text("#attention li a"), "the group has grown", 2 * DEFAULT_TIMEOUT)
+        self.assertRegex(self.browser.evaluate("document.activeElement.innerText"), "^2 keys")
+        self.click("#attention td.request a")
+        self.assert_shows("#details", f"Instance {socket.gethostname()}")
+
     def test_the_box_for_a_possible_duplicate_appears_only_where_it_decides(self):
         self.add_queue("hook", preset="webhook")
         self.add_queue("held", unknown_outcome="hold")
@@ -320,7 +449,7 @@ class Explanations(ConsoleCase):
             self.enter("#change [name=reason]", "checked")
             self.browser.press("Enter")
             if has_box:
-                wait_until(lambda: "does not allow duplicates" in self.dialog_text(), "the redelivery is refused")
+                wait_until(lambda: "box “Redeliver although" in self.dialog_text(), "the redelivery is refused")
                 self.element("#change [name=maybe_executed]", "click()")
                 self.element("#change [type=submit]", "click()")
             self.assert_shows("#record-state", "completed")
@@ -338,13 +467,14 @@ class Explanations(ConsoleCase):
         self.assert_shows("#result-count", "4 records.")
         for count, has_consent, result in (4, False, "3 queued for delivery, 1 skipped"), (1, True, "1 queued"):
             self.click("#records [data-action=redeliver]")
-            self.assert_shows("#bulk", "passed by a newer event")
+            self.assert_shows("#bulk form", "passed by a newer event")
             if has_consent:
                 self.element("#bulk [name=out_of_order]", "click()")
             self.enter("#bulk [name=reason]", "repaired")
             self.enter("#bulk [name=count]", str(count))
             self.browser.press("Enter")
-            self.assert_shows("#bulk", result)
+            self.assert_shows("#bulk form", result)
+            self.assertEqual("with the box “Also redeliver events" in self.text("#bulk td.outcome"), not has_consent)
             self.element("#bulk", "close()")
             self.app.wait_for(9 if has_consent else 8)
         self.assertEqual([json.loads(event.body)["order"] for event in self.app.requests[5:]], ["2", "3", "4", "0"])
@@ -399,7 +529,7 @@ class Explanations(ConsoleCase):
                 self.app.respond_once(response_bytes(201, body, fields))
                 self.pay(key, key)
                 self.open_record(key, "completed")
-                self.assertIn(expected, self.element("#response pre", "textContent"))
+                self.assertIn(expected, self.response_text())
         self.assertIn("limit of 8 MiB", self.gate.keys("show", self.record("large")["id"]).stdout)
 
 
