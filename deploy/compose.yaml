@@ -28,6 +28,7 @@ x-proxy: &proxy
   volumes:
     - ./compose/oncegate.yaml:/etc/oncegate/compose.yaml:ro
     - admin-token:/run/secrets/admin:ro
+    - metrics-token:/run/secrets/metrics:ro
     - store-secrets:/run/secrets/store:ro
   healthcheck: { test: [CMD, oncegate, health], interval: 5s, timeout: 5s, retries: 3 }
   # Must exceed server.timeouts.drain (65s by default), because an interrupted request has an unknown outcome.
@@ -74,7 +75,7 @@ services:
     depends_on:
       secrets: { condition: service_completed_successfully }
 
-  # Generates the admin token and the database password on the first start, and stores them in volumes.
+  # Generates the tokens and the database password on the first start, and stores them in volumes.
   secrets:
     <<: *hardened
     image: postgres:15-bookworm
@@ -85,10 +86,12 @@ services:
       - |
         random() { od -An -N24 -tx1 /dev/urandom | tr -d ' \n'; }
         [ -s /admin/token ] || random >/admin/token
+        [ -s /metrics/token ] || random >/metrics/token
         [ -s /store/password ] || random >/store/password
         printf 'postgresql://oncegate:%s@postgres/oncegate' "$$(cat /store/password)" >/store/url
     volumes:
       - admin-token:/admin
+      - metrics-token:/metrics
       - store-secrets:/store
 
   prometheus:
@@ -99,7 +102,7 @@ services:
     volumes:
       - ./monitoring/prometheus.yaml:/etc/prometheus/prometheus.yaml:ro
       - ./monitoring/alerts.yaml:/etc/prometheus/alerts.yaml:ro
-      - admin-token:/run/secrets/admin:ro
+      - metrics-token:/run/secrets/metrics:ro
       - metrics:/prometheus
     depends_on:
       secrets: { condition: service_completed_successfully }
@@ -129,4 +132,5 @@ volumes:
   metrics:
   grafana:
   admin-token:
+  metrics-token:
   store-secrets:

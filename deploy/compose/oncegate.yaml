@@ -8,6 +8,8 @@ admin:
   # Prometheus scrapes from another container. A non-loopback address requires a token.
   bind: 0.0.0.0:9901
   token_file: ${ONCEGATE_TOKEN_FILE:-/run/secrets/admin/token}
+  tokens:
+    prometheus: { role: metrics, file: /run/secrets/metrics/token, optional: true }
 
 store:
   url_file: ${ONCEGATE_STORE_URL_FILE:-/run/secrets/store/url}

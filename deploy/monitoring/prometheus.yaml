@@ -7,7 +7,7 @@ rule_files: [alerts.yaml]
 
 scrape_configs:
   - job_name: oncegate
-    # The admin token. It is optional if Prometheus runs on the same host and the admin listener is bound to loopback.
-    authorization: { credentials_file: /run/secrets/admin/token }
+    # A token with the role `metrics`. Omit it if the admin listener has no tokens.
+    authorization: { credentials_file: /run/secrets/metrics/token }
     static_configs:
       - targets: ["oncegate-1:9901", "oncegate-2:9901"]

@@ -14,7 +14,7 @@ from tests.harness.postgres import shared_postgres
 from tests.harness.proxy import run_command
 
 PROXIES = ("oncegate-1", "oncegate-2")
-SECRETS = ("/run/secrets/admin/token", "/run/secrets/store/url")
+SECRETS = ("/run/secrets/admin/token", "/run/secrets/store/url", "/run/secrets/metrics/token")
 
 
 class ComposeFile(unittest.TestCase):
@@ -59,14 +59,19 @@ class ComposeFile(unittest.TestCase):
         scrape = load_document("deploy/monitoring/prometheus.yaml")["scrape_configs"][0]
         port = self.configuration["admin"]["bind"].rpartition(":")[2]
         self.assertEqual(scrape["static_configs"][0]["targets"], [f"{name}:{port}" for name in PROXIES])
-        self.assertEqual(scrape["authorization"]["credentials_file"], SECRETS[0])
+        self.assertEqual(scrape["authorization"]["credentials_file"], SECRETS[2])
+        (token,) = self.configuration["admin"]["tokens"].values()
+        self.assertEqual((token["role"], token["file"]), ("metrics", SECRETS[2]))
+        secrets = [volume for volume in self.services["prometheus"]["volumes"] if "/run/secrets" in volume]
+        self.assertEqual(secrets, ["metrics-token:/run/secrets/metrics:ro"])
+        self.assertIn(secrets[0], self.services[PROXIES[0]]["volumes"])
 
 
 class ComposeServices(SystemCase):
     def make_secrets(self):
         """Runs the `secrets` service's script with temporary folders as its volumes. Returns (store URL, token)."""
         script = load_document("deploy/compose.yaml")["services"]["secrets"]["command"][0].replace("$$", "$")
-        for name in ("admin", "store"):
+        for name in ("admin", "metrics", "store"):
             os.makedirs(f"{self.directory}/{name}", exist_ok=True)
             script = script.replace(f"/{name}/", f"{self.directory}/{name}/")
         subprocess.run(["sh", "-euc", script], check=True)
@@ -78,6 +83,8 @@ class ComposeServices(SystemCase):
         self.assertRegex(token, r"^[0-9a-f]{48}$")
         self.assertRegex(url, r"^postgresql://oncegate:[0-9a-f]{48}@postgres/oncegate$")
         self.assertEqual(self.make_secrets(), (url, token))
+        with open(f"{self.directory}/metrics/token", encoding="ascii") as metrics:
+            self.assertRegex(metrics.read(), f"^(?!{token})[0-9a-f]{{48}}$")
 
     def test_proxy_configuration_is_valid(self):
         text = read_text("deploy/compose/oncegate.yaml")

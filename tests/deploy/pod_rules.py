@@ -6,7 +6,8 @@ from urllib.parse import urlsplit
 from tests.deploy.documents import parse_documents
 from tests.deploy.drain import drain_seconds
 
-SECRETS = {"admin-token", "store-url"}  # The Secret keys that deploy/docs/how-to/kubernetes.md documents.
+# The Secret keys that deploy/docs/how-to/kubernetes.md documents.
+SECRETS = {"admin-token", "metrics-token", "store-url"}
 PROXY = "oncegate"
 INSTANCE = "app.kubernetes.io/instance"
 
@@ -87,6 +88,10 @@ def files(manifests):
     if manifests.proxy["args"] != ["serve", "-c", f"{by_kind['configMap']}/oncegate.yaml"]:
         yield "Deployment: args must refer to the ConfigMap's file"
     configured = {manifests.configuration["admin"]["token_file"], manifests.configuration["store"]["url_file"]}
+    tokens = manifests.configuration["admin"].get("tokens", {}).values()
+    if any(token["role"] != "metrics" for token in tokens):
+        yield "configuration: Prometheus must have only the role metrics"
+    configured |= {token["file"] for token in tokens}
     if configured != {f"{by_kind['secret']}/{key}" for key in SECRETS}:
         yield f"configuration: {sorted(configured)} are not the files of the Secret"
     if manifests.environment.get("ONCEGATE_TOKEN_FILE") != manifests.configuration["admin"]["token_file"]:

@@ -1,5 +1,5 @@
-# Default values. Before installing the chart, create the Secret named by `secretName` with the keys admin-token and
-# store-url (see deploy/docs/how-to/kubernetes.md).
+# Default values. Before installing the chart, create the Secret named by `secretName` with the keys admin-token,
+# store-url and, for Prometheus, metrics-token (see deploy/docs/how-to/kubernetes.md).
 
 # The name of the Deployment, the Service and the other objects. The default is the release name. This value does not
 # affect `schema`.
@@ -31,6 +31,8 @@ config: |
   admin:
     bind: 0.0.0.0:9901
     token_file: /run/secrets/oncegate/admin-token
+    tokens:
+      prometheus: { role: metrics, file: /run/secrets/oncegate/metrics-token, optional: true }
   store:
     url_file: /run/secrets/oncegate/store-url
     schema: ${ONCEGATE_SCHEMA}

@@ -1,4 +1,5 @@
-# The overlay generates the ConfigMap. You must create the Secret `oncegate` with the keys admin-token and store-url.
+# The overlay generates the ConfigMap. You must create the Secret `oncegate` with the keys admin-token, store-url
+# and, for Prometheus, metrics-token.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

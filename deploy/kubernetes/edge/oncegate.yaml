@@ -10,6 +10,8 @@ server:
 admin:
   bind: 0.0.0.0:9901
   token_file: /run/secrets/oncegate/admin-token
+  tokens:
+    prometheus: { role: metrics, file: /run/secrets/oncegate/metrics-token, optional: true }
 
 store:
   url_file: /run/secrets/oncegate/store-url
