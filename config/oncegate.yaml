@@ -42,7 +42,7 @@ admin:
   bind: 127.0.0.1:9901
   token_file:                                  # without it: loopback only, and only Oncegate's user and root
   # tokens:                                    # further names; the roles are metrics, read and write
-  #   prometheus: { role: metrics, file: /etc/oncegate/metrics-token }
+  #   prometheus: { role: metrics, file: /etc/oncegate/metrics-token, optional: false }
 
 store:
   # `url: none` runs without a database if no route enforces an idempotency policy.
