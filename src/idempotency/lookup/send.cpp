@@ -99,7 +99,7 @@ Task<LookupOutcome> send_lookup(LookupTurns& turns, const proxy::RequestContext&
         turns.report_timeout(name);
         co_return LookupOutcome{{}, fmt::format("no response arrived within {} s", lookup_timeout.count())};
     }
-    if (*response || response->error().kind == Kind::malformed) turns.report_answer(name, pool.capacity());
+    if (*response || response->error().kind == Kind::malformed) turns.report_response(name, pool.capacity());
     if (*response) co_return read_lookup(request.route.policy->credentials.lookup.value(), head, **response);
     if (memory.is_exhausted()) co_return LookupOutcome{{}, "server.limits.memory has no room for the response"};
     co_return LookupOutcome{{.is_refused = response->error().may_be_restart}, response->error().message};

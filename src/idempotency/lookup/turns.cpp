@@ -14,7 +14,7 @@ void LookupTurns::report_timeout(const std::string& upstream) {
     if (++timeouts_[upstream] >= max_timeouts) semaphore_.set_capacity(upstream, 1);
 }
 
-void LookupTurns::report_answer(const std::string& upstream, std::size_t limit) {
+void LookupTurns::report_response(const std::string& upstream, std::size_t limit) {
     const std::lock_guard lock(mutex_);
     if (timeouts_.erase(upstream) > 0) semaphore_.set_capacity(upstream, limit);
 }

@@ -18,14 +18,14 @@ class LookupTurns {
 
     /// Call these functions before the turn is released, so that the new limit applies to the next lookup.
     void report_timeout(const std::string& upstream);
-    void report_answer(const std::string& upstream, std::size_t limit);
+    void report_response(const std::string& upstream, std::size_t limit);
 
  private:
     static constexpr std::size_t max_timeouts = 3;
 
     async::SharedSemaphore semaphore_;
     std::mutex mutex_;
-    std::map<std::string, std::size_t> timeouts_;  ///< The timeouts of each upstream since its last answer, if any.
+    std::map<std::string, std::size_t> timeouts_;  ///< The timeouts of each upstream since its last response, if any.
 };
 
 }  // namespace oncegate::idempotency
