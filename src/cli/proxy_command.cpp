@@ -422,8 +422,8 @@ std::string describe_proxy_failure(const server::StartupError& error) {
     return message;
 }
 
-/// Returns a command line with the options of `command`, including those from the environment. Of the values of --set,
-/// it has only those of policies and timeouts, because others can be secrets.
+/// Returns a command line with the options of `command`, including those from the environment. If a value of --set can
+/// be a secret, it returns a placeholder for the whole command, which a shell refuses to run.
 std::string command_line(const CLI::App& command) {
     std::string line = "oncegate proxy";
     for (const auto* option : command.get_options()) {
@@ -432,10 +432,10 @@ std::string command_line(const CLI::App& command) {
             if (option->count() > 0 && option->as<bool>()) line += ' ' + name;
             continue;
         }
-        for (auto value : option->results()) {
+        for (const auto& value : option->results()) {
             const auto path = value.substr(0, value.find('='));
             const bool is_public = path.contains(".idempotency.") || path.contains(".timeouts.");
-            if (name == "--set" && !is_public) value = path + "=YOUR_VALUE";
+            if (name == "--set" && !is_public) return "(your command)";
             const bool is_plain = std::ranges::all_of(value, [](char c) {
                 return base::is_alpha(c) || base::is_digit(c) || std::string_view("-_.:/=").contains(c);
             });

@@ -2,7 +2,6 @@
 
 #include <fmt/format.h>
 
-#include <algorithm>
 #include <boost/asio/io_context.hpp>
 #include <boost/json/parse.hpp>
 #include <cerrno>
@@ -10,6 +9,7 @@
 #include <filesystem>
 #include <iostream>
 #include <system_error>
+#include <vector>
 
 #include "async/task.hpp"
 #include "base/clock.hpp"
@@ -28,23 +28,27 @@ constexpr std::chrono::seconds running_reload_limit{75};
 constexpr std::chrono::seconds reload_response_limit{10};
 constexpr std::chrono::milliseconds reload_poll_interval{50};
 
-/// Errors outside the section `admin` are ignored, because the instance reports them.
-Result<AdminClient, Error> make_reload_client(const ReloadOptions& options) {
+/// Returns a client for each token that may read the result, and at least one. Errors outside the section `admin` are
+/// ignored, because the instance reports them.
+Result<std::vector<AdminClient>, Error> make_reload_clients(const ReloadOptions& options) {
+    std::vector<AdminClient> clients;
     if (!options.config_file.empty()) {
         auto admin = config::read_admin_settings(options.config_file, config::process_environment());
         // If the file is not valid YAML, the instance can still be at the default address.
         if (!admin) admin.emplace();
-        const auto token = std::ranges::find_if(admin->tokens, [](const config::AdminToken& each) {
-            return each.role == config::AdminRole::write && !each.secret.empty();
-        });
-        return AdminClient(local_endpoint(admin->bind), token != admin->tokens.end() ? token->secret : "",
-                           reload_response_limit);
+        for (const auto& token : admin->tokens) {
+            if (token.role == config::AdminRole::write && !token.secret.empty())
+                clients.emplace_back(local_endpoint(admin->bind), token.secret, reload_response_limit);
+        }
+        if (clients.empty()) clients.emplace_back(local_endpoint(admin->bind), "", reload_response_limit);
+        return clients;
     }
     const auto server = admin_endpoint(options.admin);
     if (!server) return server.error();
     const auto token = read_admin_token(options.token_file);
     if (!token) return token.error();
-    return AdminClient(*server, *token, reload_response_limit);
+    clients.emplace_back(*server, *token, reload_response_limit);
+    return clients;
 }
 
 /// Returns an error unless `status`, the body of GET /v1/reload, describes the process and the file in `options`.
@@ -62,14 +66,18 @@ Result<void, Error> check_reloaded_process(const boost::json::value& status, con
 /// Polls the admin API, and returns the first finished reload that began after `signalled_at`. Such a reload has read
 /// the current file, whichever signal caused it. Both processes use the monotonic clock of the same host. Throws if a
 /// request fails or its response is invalid.
-Result<boost::json::object, Error> wait_for_reload(const AdminClient& admin, const ReloadOptions& options,
+Result<boost::json::object, Error> wait_for_reload(const std::vector<AdminClient>& clients,
+                                                   const ReloadOptions& options,
                                                    base::SteadyClock::time_point signalled_at) {
     const auto signalled_us = signalled_at.time_since_epoch() / std::chrono::microseconds(1);
     asio::io_context context;
-    for (;; Timer(context.get_executor(), reload_poll_interval).wait()) {
+    for (std::size_t refusals = 0;; Timer(context.get_executor(), reload_poll_interval).wait()) {
         const auto waited = base::SteadyClock::now() - signalled_at;
-        const auto reply = admin.get("/v1/reload");
-        // A new token becomes valid only when the reload has succeeded.
+        const auto reply = clients[refusals % clients.size()].get("/v1/reload");
+        // A new token or role becomes valid only when the reload has succeeded, so another one may have to read its
+        // error.
+        if (reply.status == 401 || reply.status == 403) ++refusals;
+        if (reply.status == 403 && refusals < clients.size()) continue;
         if (reply.status == 401 && waited < reload_response_limit) continue;
         if (reply.status == 401)
             return Error{
@@ -116,9 +124,9 @@ int run_reload(const ReloadOptions& options) {
                                                 std::generic_category().message(errno)));
     }
     try {
-        const auto admin = make_reload_client(options);
-        if (!admin) return fail_with_unknown_result(options, admin.error().message);
-        const auto reload = wait_for_reload(*admin, options, signalled_at);
+        const auto clients = make_reload_clients(options);
+        if (!clients) return fail_with_unknown_result(options, clients.error().message);
+        const auto reload = wait_for_reload(*clients, options, signalled_at);
         return reload ? print_reload(*reload) : fail_with_unknown_result(options, reload.error().message);
     } catch (const AdminUnreachable& error) {
         return fail_with_unknown_result(options, fmt::format("no response from {} (the process may be starting, or the "

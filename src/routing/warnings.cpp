@@ -125,6 +125,12 @@ void warn_about_gateway_errors(const Route& route, std::vector<std::string>& mes
 }
 
 void warn_about_admin_tokens(const config::Admin& admin, std::vector<std::string>& messages) {
+    if (!admin.tokens.empty() &&
+        !std::ranges::contains(admin.tokens, config::AdminRole::write, &config::AdminToken::role)) {
+        messages.emplace_back(
+            "no admin token has the role write, so records cannot be changed and `oncegate reload` "
+            "cannot read its result; set admin.token_file");
+    }
     for (const auto& token : admin.tokens) {
         if (!token.secret.empty()) continue;
         messages.push_back(

@@ -152,6 +152,8 @@ Task<Result<void, Error>> ConfigReloader::try_reload(RouteCheck* check) {
     for (const auto& warning : routing::startup_warnings(*next)) add_warning(warning);
     if (const auto names = needs_restart(snapshot_->config(), *next); !names.empty())
         co_return Error{fmt::format("changes to {} require a restart", fmt::join(names, ", "))};
+    if (next->admin.tokens.empty() && !snapshot_->config().admin.tokens.empty())
+        co_return Error{"removing the last admin token would disable authentication; replace the token, or restart"};
     if (const auto warning = resolve_memory_budget(next->server.limits)) add_warning(*warning);
     if (check == nullptr) co_return apply(*next, nullptr);
     const RouteCheck::Apply activate = [&](auto closed) {

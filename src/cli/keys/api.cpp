@@ -74,7 +74,9 @@ json::object parse_response(const AdminReply& reply) {
         throw AdminUnreachable("the response is not a JSON object; the server may not be an admin listener");
     if (reply.status < 300) return std::move(value.get_object());
     if (reply.status == 401)
-        throw BadInput("the admin token is missing or invalid; set --token-file FILE, ONCEGATE_TOKEN_FILE or -c FILE");
+        throw BadInput(
+            "the admin token is missing or invalid; set --token-file FILE, ONCEGATE_TOKEN_FILE or -c FILE, which reads "
+            "only admin.token_file");
     auto detail = string_at(value.get_object(), "detail");
     if (detail.empty())
         detail = fmt::format("the server returned status {}; check that the address is that of the admin listener",

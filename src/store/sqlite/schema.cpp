@@ -52,8 +52,9 @@ StoreResult<void> check_sqlite_version(FoundSchema found, const std::string& pat
     auto usable = check_schema_version(found, sqlite_migrations(), "set store.url to a new file instead of " + path);
     if (usable || found.version < 1 || found.version > sqlite_migrations().back().version) return usable;
     // `oncegate proxy` chooses the file itself, so the operator may not know what to migrate.
-    return not_applied(usable.error().kind, fmt::format("{}; for this file, run `oncegate migrate --store sqlite:{}`",
-                                                        usable.error().detail, path));
+    return not_applied(usable.error().kind,
+                       fmt::format("{}; for this file, stop its instance and run `oncegate migrate --store sqlite:{}`",
+                                   usable.error().detail, path));
 }
 
 StoreResult<FoundSchema> inspect_file(SqliteFile& file, milliseconds timeout) {

@@ -109,11 +109,13 @@ class MovedService(MovedServiceCase):
     def test_commands_repeat_the_options_but_no_secret(self):
         self.order(*self.blue, "--outgoing")
         policy = "routes[0].idempotency.credentials.ignore=[header:X-A, header:X-B]"
-        moved, _ = self.suggestions(*self.green, "--outgoing", "--set", policy, "--label", "a=json:/a,b=json:/b",
-                                    "--set", "routes[0].headers.request.set.X-Secret=s3cret")
+        moved, _ = self.suggestions(*self.green, "--outgoing", "--set", policy, "--label", "a=json:/a,b=json:/b")
         self.assertEqual(moved[:-2], [*self.green, "--listen", self.listen, "--outgoing", "--label", "a=json:/a",
-                                      "--label", "b=json:/b", "--set", policy,
-                                      "--set", "routes[0].headers.request.set.X-Secret=YOUR_VALUE"])
+                                      "--label", "b=json:/b", "--set", policy])
+        _, errors = self.fail_to_start(*self.green, "--listen", self.listen, "--outgoing",
+                                       "--set", "routes[0].headers.request.set.X-Secret=s3cret")
+        self.assertEqual(errors.count("  (your command) --name "), 2, errors)
+        self.assertNotIn("s3cret", errors)
 
 
 class NoRefusal(MovedServiceCase):

@@ -145,6 +145,25 @@ class Files(RolesCase):
         self.assertEqual([self.call(name, "GET /v1/overview").json()["operator"] for name in ("bob", "new")],
                          [{"token": "bob", "role": "read"}, {"token": "support", "role": "write"}])
 
+    def test_a_reload_cannot_remove_the_last_token(self):
+        self.start()
+        self.admin = {}
+        self.gate.request_reload(self.settings())
+        self.gate.assert_logged("removing the last admin token would disable authentication")
+        self.assertEqual(self.call(None, "GET /v1/records").status, 401)
+
+    def test_an_older_token_reads_the_error_of_a_reload_that_adds_one(self):
+        self.start()
+        self.admin = {"tokens": {"bob": self.token("bob"), "carl": self.token("carl", contents=b""), **self.tokens}}
+        result = self.reload()
+        self.assertEqual(result.returncode, 1, result)
+        self.assertIn("carl.token", result.stderr)
+
+    def test_check_warns_if_no_token_can_write(self):
+        self.admin = {"tokens": {"prometheus": self.tokens["prometheus"]}}
+        result = self.run_with_config("check", self.settings())
+        self.assertIn("no admin token has the role write", result.stdout + result.stderr)
+
     def test_an_invalid_entry_is_named_and_the_previous_tokens_stay(self):
         self.start()
         for name, contents, message in (
