@@ -80,7 +80,7 @@ bool check_stores(const std::string& file, config::Config next, telemetry::Metri
     if (others.empty()) return check_store(file, next, metrics);
     return std::ranges::all_of(others, [&](const OtherStore& other) {
         next.store.url = "sqlite:" + other.path;
-        std::cout << file << ": notice: reading the store " << other.path << std::endl;
+        std::cout << file << ": notice: reading the store " << other.path << '\n' << std::flush;
         return check_store(file, next, metrics);
     });
 }

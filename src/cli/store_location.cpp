@@ -19,7 +19,7 @@ constexpr const char* packaged_store_folder = "/var/lib/oncegate";
 /// Returns the path in `url` if it is relative and has no file in the working directory.
 std::optional<std::filesystem::path> missing_relative_path(const std::string& url) {
     if (!url.starts_with("sqlite:") || url.starts_with("sqlite:/")) return std::nullopt;
-    const std::filesystem::path path = store::sqlite_path(url);
+    std::filesystem::path path = store::sqlite_path(url);
     std::error_code error;
     if (exists(path, error) || error) return std::nullopt;  // The store reports a file that it cannot reach.
     return path;

@@ -347,6 +347,13 @@ void add_export_options(CLI::App& command, KeysOptions& options) {
         from->excludes(name);
 }
 
+void add_redelivery_options(CLI::App& command, KeysOptions& options) {
+    command.add_flag("--allow-duplicate", options.allow_duplicate,
+                     "Also resend requests that may have been executed; check the upstream first");
+    command.add_flag("--out-of-order", options.out_of_order,
+                     "Also resend events that a newer one has passed; they can overwrite its state");
+}
+
 }  // namespace
 
 void add_report_command(CLI::App& program, int& exit_code) {
@@ -410,10 +417,7 @@ void add_keys_command(CLI::App& program, int& exit_code) {
                           "Resend dead letters or pending retries to the upstream",
                           {"ID --reason 'receiver restored'", "--all --reason 'receiver restored'",
                            "--state undelivered --route hooks --reason 'receiver restored' --dry-run"});
-    redeliver.add_flag("--allow-duplicate", options.allow_duplicate,
-                       "Also resend requests that may have been executed; check the upstream first");
-    redeliver.add_flag("--out-of-order", options.out_of_order,
-                       "Also resend events that a newer one has passed; they can overwrite its state");
+    add_redelivery_options(redeliver, options);
 
     auto& erase =
         add(erase_records, "erase", "Delete the existing records of a scope or route",

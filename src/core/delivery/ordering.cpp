@@ -65,6 +65,7 @@ std::optional<DatedText> split_dated_text(std::string_view text) {
 ///
 ///     2027-10-31 02:59:00 +0200    2027-10-31 02:59:00.5 +0200 CEST    2027-10-31T02:59+02:00[Europe/Berlin]
 std::optional<std::string> instant_sort_key(DatedText text) {
+    if (text.rest.ends_with(" AM") || text.rest.ends_with(" PM")) return std::nullopt;
     base::consume(text.rest, ' ');
     std::string offset(text.rest.substr(0, text.rest.find_first_of(" [")));
     if (offset.size() == std::string_view("+02").size()) offset += "00";

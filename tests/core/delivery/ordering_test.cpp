@@ -130,8 +130,9 @@ TEST_CASE("only a date with an optional 24-hour time and UTC is compared as byte
         CHECK(sequence('"' + text + '"') == text);
         CHECK_FALSE(sequence_key("1", '"' + text + '"').has_unknown_format);
     }
-    for (const std::string text : {"2027-10-31 11:59:00 AM", "2027-10-31 01:00 PM", "2027-10-31 01:00:00 PM +0200",
-                                   "2027-10-31 02:59:00 CEST", "2027-10-31 9:00:00", "2027-10-31-v9", "v9"}) {
+    for (const std::string text :
+         {"2027-10-31 11:59:00 AM", "2027-10-31 01:00 PM", "2027-10-31 01:00:00 PM +0200",
+          "2027-10-31 01:00:00 +0200 PM", "2027-10-31 02:59:00 CEST", "2027-10-31 9:00:00", "2027-10-31-v9", "v9"}) {
         CHECK(sequence('"' + text + '"') == sequence(R"("v10")"));
         CHECK(sequence_key("1", '"' + text + '"').has_unknown_format);
     }

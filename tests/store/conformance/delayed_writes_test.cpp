@@ -181,7 +181,7 @@ TEST_CASE("a delayed takeover does not create a record") {
     message.apply(message.ending(dead_letter));
     const auto takeover = message.takeover();
     SECTION("after a release") { message.apply(store::Release{make_token(message.claim)}); }
-    SECTION("after the expiry") { message.sut->advance(25h); }
+    SECTION("after the expiry") { message.sut->advance(31 * 24h); }
     CHECK(std::holds_alternative<store::NoRecord>(message.client.execute(takeover)));
     CHECK(is_absent(message.client.lookup(message.claim.id)));
 }
