@@ -590,7 +590,7 @@ TEST_CASE("a repeatedly retried request does not outlive its record") {
     }
     REQUIRE(write_status(client.mark_unknown(make_token(claim, 6), "reset")) == WriteResult::applied);
     dead_letter(client, make_id(1));
-    sut->advance(181min);
+    sut->advance(30 * 24h + 1min);
     CHECK(is_absent(client.lookup(make_id(1))));
     CHECK(client.execute(ListDeadLetters{}).empty());
 }
