@@ -147,7 +147,7 @@ class VerifiedCallers(RecipeCase):
         self.assertEqual(self.instance.post("anonymous").status, 201)
 
     def test_jwt_passes_the_check_and_refuses_an_invalid_token(self):
-        self.start(self.routes(1))
+        self.start(self.routes(2))
         self.assert_check_passes({"FIRST": self.token(), "SECOND": self.token(), "OTHER": self.token(sub="bob")})
         self.expect((401, "unauthorized"), "k", token=self.token(exp=1))
 

@@ -134,7 +134,7 @@ class AsyncDelivery(SystemCase):
         result = proxy.keys_confirmed("redeliver", "--all", "--reason", "upstream fixed")
         self.assertEqual((result.returncode, result.stdout),
                          (1, "1 of 2 records queued for redelivery, 1 skipped, 0 failed\n"), result)
-        self.assertIn("skipped: The last attempt may have been executed", result.stderr)
+        self.assertIn("skipped: The request may have been executed", result.stderr)
         self.assert_metric(proxy, 1, "oncegate_deliveries_total", route="pay", result="delivered")
         (record,) = json.loads(proxy.keys("list", "--state", "undelivered", "--json").stdout)["records"]
         rejected = proxy.keys("redeliver", record["id"], "--reason", "r")

@@ -105,8 +105,9 @@ class Recovery(DeliveryCase):
         self.send(proxy, 4)
         self.assert_deliveries(proxy, "undelivered", 2)
         self.send(proxy, 3)
+        self.assert_deliveries(proxy, "superseded")
         self.send(proxy, 2)
-        self.assert_deliveries(proxy, "superseded", 2)
+        proxy.assert_logged("remains a dead letter because a newer one has passed it")
         self.assertEqual(versions(upstream), [2, 1, 4])
 
     def test_retries_for_one_entity_do_not_block_each_other(self):
@@ -182,7 +183,7 @@ class EqualValues(EqualValuesCase):
         self.send_events([proxy], ["open", "paid"])
         self.assert_deliveries(proxy, "delivered")
         self.send_events([proxy], ["open", "refunded"])
-        self.assert_deliveries(proxy, "superseded")
+        proxy.assert_logged("remains a dead letter because a newer one has passed it")
         self.assert_received(upstream, ["open", "paid", "refunded"])
 
 

@@ -2,6 +2,7 @@
 
 If ONCEGATE_TEST_PREVIOUS_BIN is set, each race also runs with that program as the first and as the second instance."""
 
+import datetime
 import functools
 import os
 
@@ -35,6 +36,12 @@ DELAY_DELETIONS = """
     CREATE FUNCTION wait_for_test() RETURNS trigger LANGUAGE plpgsql SET lock_timeout = 0
     AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN NULL; END';
     CREATE TRIGGER delay BEFORE DELETE ON records EXECUTE FUNCTION wait_for_test()"""
+
+
+def seconds_to_expiry(record):
+    """Returns the lifetime of a dead letter, which depends on the version that created it."""
+    created, expires = (datetime.datetime.fromisoformat(record[name]) for name in ("created_at", "expires_at"))
+    return (expires - created).total_seconds()
 
 
 class WrongOutcome(AssertionError):
@@ -138,12 +145,12 @@ class Races(DeliveryRaceCase):
         """Above 80% of `store.max_size`, an expired record is deleted without a grace period."""
         record = self.start_with_dead_letter(store={"max_size": "1KiB"})
         self.first.link.pause("become_leader")
-        self.set_store_clock(TTL_SECONDS - 120)
+        self.set_store_clock(seconds_to_expiry(record) - 120)
         commit = self.first.link.pause("lock_record", before_commit=True)
         redelivery = self.start_change(self.first, record, "redeliver", commit)
         self.wait_for_sql(UNCOMMITTED_SCHEDULE)
         expiry = self.second.link.pause("make_tombstones")
-        self.set_store_clock(TTL_SECONDS + 1)
+        self.set_store_clock(seconds_to_expiry(record) + 1)
         expiry.wait()
         commit.resume()
         self.assertEqual(redelivery.result(), 200)
@@ -153,11 +160,11 @@ class Races(DeliveryRaceCase):
     @race
     def test_redelivery_that_commits_during_the_release_of_its_tombstone_is_not_lost(self):
         record = self.start_with_dead_letter({"tombstone": "1h"})
-        self.set_store_clock(TTL_SECONDS - 120)
+        self.set_store_clock(seconds_to_expiry(record) - 120)
         commit = self.first.link.pause("lock_record", before_commit=True)
         redelivery = self.start_change(self.first, record, "redeliver", commit)
         self.wait_for_sql(UNCOMMITTED_SCHEDULE)
-        self.set_store_clock(TTL_SECONDS + 1)
+        self.set_store_clock(seconds_to_expiry(record) + 1)
         deletion = self.second.link.pause("delete_record")
         release = self.background.submit(self.change, self.second, record, "release", state="tombstone")
         deletion.wait()
