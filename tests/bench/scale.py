@@ -299,8 +299,8 @@ def resolve(setup):
          "VACUUM ANALYZE responses")
     path = f"{setup.directory}/paid.jsonl"
     newest_ms = int(psql(url, "SELECT min(created_ms) FROM oncegate.model_records"))
-    lines = ({"match": n, "time": newest_ms - 5 * (total - n), "status": 201, "json": {"id": n}}
-             for n in range(1, total + 1))
+    lines = ({"match": n, "time": newest_ms - 5 * (total - n), "exported": time.time(), "status": 201,
+              "json": {"id": n}} for n in range(1, total + 1))
     with open(path, "w", encoding="ascii") as file:
         file.writelines(json.dumps(line) + "\n" for line in lines)
 

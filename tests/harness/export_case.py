@@ -2,7 +2,6 @@
 
 import contextlib
 import json
-import os
 import pathlib
 import re
 import shlex
@@ -20,8 +19,8 @@ DAY = 24 * HOUR
 
 def line(match, age=0, **members):
     """Returns the line of an operation that executed `age` seconds ago."""
-    return json.dumps({"match": match, "time": time.time() - age, "status": 201, "json": {"id": f"pay_{match}"},
-                       **members})
+    return json.dumps({"match": match, "time": time.time() - age, "exported": time.time(), "status": 201,
+                       "json": {"id": f"pay_{match}"}, **members})
 
 
 def run_printed(result, *options):
@@ -56,11 +55,6 @@ class ExportCase(RecordsCase):
         """By default, it adds a line from a week ago, which a release needs."""
         lines += (line("w", 7 * DAY),) if has_old_line else ()
         self.file.write_text("".join(text + "\n" for text in lines), encoding="utf-8")
-        self.set_file_time()
-
-    def set_file_time(self):
-        """The kernel's clock for files is some milliseconds late, so the file could seem older than a record."""
-        os.utime(self.file, ns=(time.time_ns(),) * 2)
 
     def arguments(self, since="1h"):
         return "resolve", "--from", self.file, "--by", "order", "--route", "pay", "--since", since, "--reason", "ledger"

@@ -72,24 +72,26 @@ core::ListedRecord listed_record(const json::object& record, const std::string& 
 struct RouteRecords {
     std::vector<core::ListedRecord> records;
     std::unordered_map<std::size_t, json::object> details;  ///< By the index in `records`.
+    std::unordered_map<std::string, std::size_t> indexes;   ///< By ID, because a listing can repeat a record.
     std::size_t unreadable = 0;
 };
 
-RouteRecords list_route(const AdminClient& admin, const KeysOptions& options, const core::SettlementQuery& query) {
-    RouteRecords route;
-    std::unordered_map<std::string, std::size_t> indexes;  // A listing can repeat a record.
-    const auto add_page = [&](json::array& page) {
-        for (const auto& value : page) {
-            const auto& record = value.as_object();
-            const auto index = indexes.try_emplace(string_at(record, "id"), indexes.size()).first->second;
-            route.records.resize(indexes.size());
-            route.records[index] = listed_record(record, options.label_name);
-            if (query.selects(route.records[index])) route.details[index] = record;
-        }
+/// Calls `visit` for each record that matches `filter`. Returns the number of unreadable records.
+std::size_t for_each_record(const AdminClient& admin, const KeysFilter& filter, const auto& visit) {
+    const auto visit_page = [&](json::array& page) {
+        for (const auto& value : page) visit(value.as_object());
         page.clear();
     };
-    const auto list = [&](const KeysFilter& filter) {
-        return fetch_records(admin, filter, std::numeric_limits<std::size_t>::max(), {}, add_page).unreadable;
+    return fetch_records(admin, filter, std::numeric_limits<std::size_t>::max(), {}, visit_page).unreadable;
+}
+
+RouteRecords list_route(const AdminClient& admin, const KeysOptions& options, const core::SettlementQuery& query) {
+    RouteRecords route;
+    const auto add = [&](const json::object& record) {
+        const auto index = route.indexes.try_emplace(string_at(record, "id"), route.records.size()).first->second;
+        route.records.resize(route.indexes.size());
+        route.records[index] = listed_record(record, options.label_name);
+        if (query.selects(route.records[index])) route.details[index] = record;
     };
     KeysFilter recent;
     recent.route = options.filter.route;
@@ -97,9 +99,29 @@ RouteRecords list_route(const AdminClient& admin, const KeysOptions& options, co
     recent.since = older.until = base::format_time(std::max<std::int64_t>(query.listing_start_ms(), 0));
     older.states = {query.status.empty() ? "blocked" : "completed"};
     if (!query.status.empty()) older.statuses = {query.status};
-    list(older);
-    route.unreadable = list(recent);
+    for_each_record(admin, older, add);
+    route.unreadable = for_each_record(admin, recent, add);
     return route;
+}
+
+/// Adds the records of other routes whose operations could fit a selected record. Two routes can serve one endpoint.
+void add_neighbors(const AdminClient& admin, const KeysOptions& options, const core::SettlementQuery& query,
+                   RouteRecords& route) {
+    auto times = route.details | std::views::keys |
+                 std::views::transform([&](std::size_t index) { return route.records[index].created_ms; }) |
+                 std::views::filter([&](std::int64_t time) { return time >= query.since_ms; });
+    if (times.empty()) return;
+    const auto [first, last] = std::ranges::minmax(times);
+    constexpr auto distance_ms = core::max_line_lead_ms + core::max_line_delay_ms;
+    KeysFilter filter;
+    filter.since = base::format_time(first - distance_ms);
+    filter.until = base::format_time(last + distance_ms + 1);
+    for_each_record(admin, filter, [&](const json::object& record) {
+        if (!route.indexes.try_emplace(string_at(record, "id"), route.records.size()).second) return;
+        auto& listed = route.records.emplace_back(listed_record(record, options.label_name));
+        // Only a redirect keeps its kind, so that it is ignored. No other record is settled or needs a line.
+        if (listed.status != 307 && listed.status != 308) listed.kind = core::ListedRecord::Kind::other;
+    });
 }
 
 /// Puts the result of core::settle() into words.
@@ -143,7 +165,7 @@ struct SettlementText {
             case unmatched_export:
                 return "no record of the endpoint has its line, so the export may have the wrong table, column or time "
                        "zone";
-            case after_export: return "it is newer than the file; export again";
+            case after_export: return "it is newer than the export; export again";
             case no_endpoint: return "its path is truncated or unreadable, so its endpoint is not known";
             case no_label: return fmt::format("it has no label {}", options.label_name);
             case inexact_label:
@@ -190,8 +212,9 @@ ExportMatch match_export(const AdminClient& admin, const KeysOptions& options, s
     core::SettlementQuery query{
         .since_ms = start_ms, .endpoint = endpoint_argument(options.endpoint), .status = status_argument(options)};
     const auto listed = read_service_export(options.export_file);
-    query.written_ms = listed.written_ms;
-    const auto route = list_route(admin, options, query);
+    query.written_ms = listed.exported_ms;
+    auto route = list_route(admin, options, query);
+    add_neighbors(admin, options, query, route);
     ExportMatch match;
     match.unreadable = route.unreadable;
     const auto& settlement = match.settlement = core::settle(listed.lines, route.records, query);

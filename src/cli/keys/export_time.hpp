@@ -1,5 +1,5 @@
 #pragma once
-// Reads the member `time` of an export, in the forms that psql, mysql and sqlite3 print.
+// Reads the members `time` and `exported` of an export, in the forms that psql, mysql and sqlite3 print.
 
 #include <cstdint>
 #include <string_view>
@@ -7,7 +7,7 @@
 namespace oncegate::cli {
 
 /// Returns the Unix time in milliseconds. `text` is a time with a zone, such as "2026-01-31 12:00:00.25+01", or a Unix
-/// time in seconds or milliseconds. Throws BadInput for any other text.
-std::int64_t parse_export_time(std::string_view text);
+/// time in seconds or milliseconds. Throws BadInput, which names `member`, for any other text.
+std::int64_t parse_export_time(std::string_view member, std::string_view text);
 
 }  // namespace oncegate::cli

@@ -2,7 +2,6 @@
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
-#include <sys/stat.h>
 
 #include <algorithm>
 #include <array>
@@ -25,8 +24,8 @@ namespace json = boost::json;
 
 namespace {
 
-constexpr auto export_members =
-    std::to_array<std::string_view>({"match", "time", "status", "json", "headers", "trailers", "body", "body_text"});
+constexpr auto export_members = std::to_array<std::string_view>(
+    {"match", "time", "exported", "status", "json", "headers", "trailers", "body", "body_text"});
 
 /// The admin API accepts 8 MiB, which must also hold the reason and the precondition.
 constexpr std::size_t max_resolution_bytes = (8U << 20) - (16U << 10);
@@ -118,11 +117,15 @@ void add_export_line(ServiceExport& listed, std::string_view text, std::string_v
     };
     auto match = take_text("match");
     if (match.empty()) throw BadInput("\"match\" is required, and must be a number or a string that is not empty");
-    const auto time = take_text("time");
-    if (time.empty())
-        throw BadInput(fmt::format(
-            "\"time\" is required, and must be when the service executed the operation, as in {}", sample_export_line));
-    listed.lines.push_back({std::move(match), parse_export_time(time)});
+    const auto take_time = [&](const char* name, std::string_view meaning) {
+        const auto time = take_text(name);
+        if (time.empty())
+            throw BadInput(
+                fmt::format("\"{}\" is required, and must be {}, as in {}", name, meaning, sample_export_line));
+        return parse_export_time(name, time);
+    };
+    listed.lines.push_back({std::move(match), take_time("time", "when the service executed the operation")});
+    listed.exported_ms = std::min(listed.exported_ms, take_time("exported", "when the query ran"));
     if (written.contains("json")) convert_json_body(line, written.at("json"));
     validate_resolution(listed.responses.emplace_back(json::serialize(line)));
 }
@@ -132,10 +135,7 @@ void add_export_line(ServiceExport& listed, std::string_view text, std::string_v
 ServiceExport read_service_export(const std::string& path) {
     const auto contents = base::read_text_file(path);
     if (!contents) throw BadInput(fmt::format("cannot read file '{}': {}", path, contents.error().message));
-    struct stat file {};  // After a failure, every record is newer than the file.
-    ::stat(path.c_str(), &file);
     ServiceExport listed;
-    listed.written_ms = file.st_mtim.tv_sec * 1000 + file.st_mtim.tv_nsec / 1'000'000;
     std::string_view rest = *contents;
     for (std::size_t number = 1; !rest.empty(); ++number) {
         const auto text = base::take_until(rest, '\n');

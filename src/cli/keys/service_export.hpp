@@ -3,6 +3,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <limits>
 #include <string>
 #include <vector>
 
@@ -15,7 +16,8 @@ struct ServiceExport {
     std::vector<core::ExportLine> lines;
     std::vector<std::size_t> numbers;    ///< The position in the file, counted from 1.
     std::vector<std::string> responses;  ///< The members of the resolution, as a JSON object.
-    std::int64_t written_ms = 0;         ///< The file's modification time.
+    /// The earliest `exported` of any line. The file's own time is no evidence, because editing or copying renews it.
+    std::int64_t exported_ms = std::numeric_limits<std::int64_t>::max();
 };
 
 /// Reads and validates the whole file. Throws BadInput, which names the first invalid line.

@@ -2,6 +2,7 @@
 
 import datetime
 import json
+import os
 import time
 
 import pytest
@@ -43,6 +44,20 @@ class Endpoints(ExportCase):
         self.assert_refused(self.preview(), "write it in braces")
         self.assertEqual(self.offered(self.resolve("--endpoint", "POST /pay/{user}/charge")), ["bob", "u7"])
 
+    def test_a_line_of_another_route_resolves_nothing(self):
+        config = self.config(self.app, {"record": {"labels": {"order": "json:/order"}}})
+        route = config["routes"][0]
+        config["routes"].insert(0, {**route, "name": "app", "match": {"path": "/pay", "headers": {"X-Client": "app"}}})
+        self.gate.stop()
+        self.use_new_store()
+        self.gate = self.proxy({**config, "store": self.store_config()})
+        self.assertEqual(self.gate.post("first", b'{"order": "a"}', fields=[("X-Client", "app")]).status, 201)
+        self.block("second", "a")
+        self.export(line("a"))
+        result = self.resolve()
+        self.assertEqual(self.blocked(), ["a"])
+        self.assertIn("2 records have order=a", result.stdout)
+
     def test_the_record_of_a_redirect_is_ignored(self):
         for status, order in (307, "a"), (308, "b"):
             self.app.respond_once(response_bytes(status, fields=[("Location", "/pay/")]))
@@ -55,6 +70,16 @@ class Endpoints(ExportCase):
 
 
 class Times(ExportCase):
+    def test_an_export_that_was_edited_later_releases_no_newer_request(self):
+        self.pay("done")
+        self.export(line("done"))
+        self.block("later")
+        self.file.write_text(self.file.read_text() + "\n")
+        os.utime(self.file, (time.time() + 1,) * 2)
+        result = self.preview()
+        self.assertEqual(self.offered(result), [])
+        self.assertIn("newer than the export", result.stdout)
+
     def test_a_block_that_is_older_than_the_export_is_not_released(self):
         self.block("old")
         self.age_records(3 * DAY)

@@ -51,12 +51,12 @@ class Resolution(ExportCase):
         for key, order in (("uuid", identifier.upper()), ("large", large), ("text", "7"), ("case", "Ab"), ("raw", "é")):
             self.block(key, order)
         lines = [line(identifier, headers=[["Location", "/pay/1"]]), "",
-                 f' {{ "json" : {body} , "status":202,"match" : {large}, "time":{time.time()} }} ', " \t",
+                 f' {{ "json" : {body} , "status":202,"match" : {large}, "time":{time.time()},'
+                 f'"exported":{time.time()} }} ', " \t",
                  line(7, headers={"content-type": "application/problem+json"}, status=402), line("Ac", DAY),
-                 json.dumps({"match": "é", "time": time.time(), "status": 200, "body": "AP8=",
-                             "trailers": {"X-Sum": "1"}})]
+                 json.dumps({"match": "é", "time": time.time(), "exported": time.time(), "status": 200,
+                             "body": "AP8=", "trailers": {"X-Sum": "1"}})]
         self.file.write_bytes(codecs.BOM_UTF8 + "\r\n".join(lines).encode())
-        self.set_file_time()
         result = self.resolve("--json")
         summary = json.loads(result.stdout)
         self.assertEqual((result.returncode, summary["changed"], summary["unlisted"]), (0, 4, 1), result)
@@ -109,7 +109,7 @@ class Resolution(ExportCase):
         result = self.gate.keys(*self.arguments(), "--confirm", confirmation)
         self.assertEqual((result.returncode, self.blocked()), (1, ["later"]), result)
         for output in (result.stdout, self.preview().stdout):
-            self.assertIn("newer than the file", output)
+            self.assertIn("newer than the export", output)
             self.assertNotIn("keys release", output)
 
     def test_another_spelling_of_a_label_neither_resolves_nor_releases_its_record(self):
@@ -235,6 +235,7 @@ class Refusals(ExportCase):
             ('{"match": "b", "status": 204}', '"time" is required.*{"match": 1042, "time": '),
             (line("b", time=None), '"time" is required'), (line("b", time=20260131120000), '"time" must be'),
             (line("b", time="2026-01-31"), '"time" must be'),
+            (line("b", exported=None), '"exported" is required'), (line("b", exported="now"), '"exported" must be'),
             (line("b", time="2026-01-31 12:00:00 CET"), '"time" must be'),
             (line("b", time="2026-01-31 12:00:00.25"), "no time zone.*AT TIME ZONE.*CONCAT.*UNIX_TIMESTAMP"),
         ):
