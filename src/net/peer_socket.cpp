@@ -49,25 +49,40 @@ class SockDiag {
         if (descriptor_ >= 0) ::close(descriptor_);
     }
 
-    /// Returns the reply without its netlink header, or an empty view on failure. It is valid until the next query.
-    template <class Request>
-    std::string_view query(const Request& request) {
+    /// Returns the reply to each request without its netlink header, or an empty view on failure. The kernel handles
+    /// the requests in order. The replies are valid until the next query.
+    template <class Request, std::size_t count>
+    std::array<std::string_view, count> query_all(const std::array<Request, count>& requests) {
         if (descriptor_ < 0) descriptor_ = ::socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC, NETLINK_SOCK_DIAG);
-        const struct {
+        struct Message {
             nlmsghdr header;
             Request body;
-        } message{{sizeof(nlmsghdr) + sizeof(Request), SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST, 0, 0}, request};
-        if (descriptor_ < 0 || ::send(descriptor_, &message, sizeof message, MSG_DONTWAIT) < 0) return {};
-        const auto size = std::max<ssize_t>(::recv(descriptor_, buffer_.data(), buffer_.size(), MSG_DONTWAIT), 0);
-        const std::string_view reply(buffer_.data(), static_cast<std::size_t>(size));
-        const auto header = struct_at<nlmsghdr>(reply);
-        if (!header || header->nlmsg_type != SOCK_DIAG_BY_FAMILY) return {};
-        return reply.substr(sizeof(nlmsghdr));
+        };
+        std::array<Message, count> messages{};
+        std::array<iovec, count> buffers{};
+        std::array<mmsghdr, count> received{};
+        for (std::size_t i = 0; i < count; ++i) {
+            messages[i] = {{sizeof(Message), SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST, 0, 0}, requests[i]};
+            buffers[i] = {buffers_.at(i).data(), buffers_[i].size()};
+            received[i].msg_hdr.msg_iov = &buffers[i];
+            received[i].msg_hdr.msg_iovlen = 1;
+        }
+        std::array<std::string_view, count> replies;
+        if (descriptor_ < 0 || ::send(descriptor_, messages.data(), sizeof messages, MSG_DONTWAIT) < 0) return replies;
+        if (::recvmmsg(descriptor_, received.data(), count, MSG_DONTWAIT, nullptr) < 0) return replies;
+        for (std::size_t i = 0; i < count; ++i) {
+            const std::string_view reply(buffers_[i].data(), received[i].msg_len);
+            const auto header = struct_at<nlmsghdr>(reply);
+            if (header && header->nlmsg_type == SOCK_DIAG_BY_FAMILY) replies[i] = reply.substr(sizeof(nlmsghdr));
+        }
+        return replies;
     }
+
+    std::string_view query(const auto& request) { return query_all(std::array{request})[0]; }
 
  private:
     int descriptor_ = -1;
-    std::array<char, 1024> buffer_{};
+    std::array<std::array<char, 1024>, 2> buffers_{};
 };
 
 thread_local SockDiag sock_diag;
@@ -110,10 +125,14 @@ class TcpPeer final : public PeerSocket {
     bool exists() const { return open_socket(sock_diag.query(request_)).has_value(); }
 
     bool has_unread(std::uint64_t bytes_written) const override {
-        // The kernel samples the receive queue before the byte count. If the data arrives in between, one reply
-        // describes it as read. The queue in the next reply is reliable.
-        const bool had_arrived = bytes_arrived_ >= bytes_written;
-        return reports_unread(bytes_written) || (!had_arrived && reports_unread(bytes_written));
+        const auto reply =
+            bytes_arrived_ < bytes_written ? query_with_arrival(bytes_written) : sock_diag.query(request_);
+        const auto peer = open_socket(reply);
+        // A socket leaves the established state before it sends its FIN or reset. Until that arrives, the caller would
+        // take the connection for open and its data for read.
+        if (!peer) return !has_received_close();
+        // The receive queue is also empty if a busy kernel has not delivered the data yet.
+        return peer->idiag_state == TCP_SYN_RECV || peer->idiag_rqueue > 0 || bytes_arrived_ < bytes_written;
     }
 
     bool is_queued() const override {
@@ -136,20 +155,18 @@ class TcpPeer final : public PeerSocket {
     }
 
  private:
-    bool reports_unread(std::uint64_t bytes_written) const {
+    /// Updates `bytes_arrived_`, and returns the reply to a second query. One reply cannot serve, because the kernel
+    /// samples the receive queue before the byte count. Data that arrives in between would seem to have been read.
+    std::string_view query_with_arrival(std::uint64_t bytes_written) const {
         constexpr std::size_t bytes_received_offset = 128;  // In the kernel's tcp_info; glibc's version is shorter.
-        auto request = request_;
-        if (bytes_arrived_ < bytes_written) request.idiag_ext = 1U << (INET_DIAG_INFO - 1);
-        const auto reply = sock_diag.query(request);
-        const auto peer = open_socket(reply);
-        // A socket leaves the established state before it sends its FIN or reset. Until that arrives, the caller would
-        // take the connection for open and its data for read.
-        if (!peer) return !has_received_close();
-        if (peer->idiag_state == TCP_SYN_RECV) return true;
-        // The receive queue is also empty if a busy kernel has not delivered the data yet.
-        const auto info = diag_attribute(reply, sizeof(inet_diag_msg), INET_DIAG_INFO);
-        bytes_arrived_ = struct_at<std::uint64_t>(info, bytes_received_offset).value_or(bytes_written);
-        return peer->idiag_rqueue > 0 || bytes_arrived_ < bytes_written;
+        std::array requests{request_, request_};
+        requests[0].idiag_ext = 1U << (INET_DIAG_INFO - 1);
+        const auto [first, second] = sock_diag.query_all(requests);
+        if (const auto peer = open_socket(first); peer && peer->idiag_state == TCP_ESTABLISHED) {
+            const auto info = diag_attribute(first, sizeof(inet_diag_msg), INET_DIAG_INFO);
+            bytes_arrived_ = struct_at<std::uint64_t>(info, bytes_received_offset).value_or(bytes_written);
+        }
+        return second;
     }
 
     bool has_received_close() const {

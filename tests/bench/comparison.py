@@ -8,6 +8,7 @@ import dataclasses
 import functools
 import os
 import shutil
+import statistics
 import subprocess
 import tempfile
 import time
@@ -26,8 +27,8 @@ from tests.harness.postgres import psql
 from tests.harness.upstream import RecordingUpstream
 from tests.harness.waiting import let_time_pass
 
-LATENCY, THROUGHPUT, SATURATION = LOADS = (f"{MODERATE_RATE}/s", f"{CLIENTS} clients", "256 clients")
-CONNECTIONS = {THROUGHPUT: CLIENTS, SATURATION: 256}
+LONE, LATENCY, THROUGHPUT, SATURATION = LOADS = ("1 client", f"{MODERATE_RATE}/s", f"{CLIENTS} clients", "256 clients")
+CONNECTIONS = {LONE: 1, THROUGHPUT: CLIENTS, SATURATION: 256}
 # These are fractions of the duration of a measurement.
 WARM_UP, DIRECT, CHECKPOINT_START, CHECKPOINT_DURATION = 1 / 3, 1 / 6, 0.1, 0.7
 CHECKPOINT_TIMEOUT_SECONDS = 3600
@@ -238,11 +239,23 @@ def run_rounds(setup, started):
     return results
 
 
+def print_ratios(results):
+    """Prints the median over the rounds of the first program's figure divided by that of each other program."""
+    columns = ((LONE, "p50"), (LATENCY, "p50"), (LATENCY, "p99"), (LONE, "store us"), (THROUGHPUT, "rate"),
+               (SATURATION, "rate"))
+    (first, own), *others = results.items()
+    print(f"\n| {first}, divided by | Median, {LONE} | Median, {LATENCY} | p99, {LATENCY} | Store's CPU time, {LONE} "
+          f"| Rate, {THROUGHPUT} | Rate, {SATURATION} |\n|---|{'---:|' * len(columns)}")
+    for title, loads in others:
+        ratios = ([a[name] / b[name] for a, b in zip(own[load], loads[load]) if b[name]] for load, name in columns)
+        print(f"| {title} | {' | '.join(f'{statistics.median(each):.2f}' if each else '' for each in ratios)} |")
+
+
 def print_results(results):
     columns = ((LATENCY, "added p50", ".1f"), (LATENCY, "added p99", ".1f"), (THROUGHPUT, "rate", ",.0f"),
-               (SATURATION, "rate", ",.0f"))
-    print(f"\n| Program | Added median, ms | Added p99, ms | Keys/s, {THROUGHPUT} | Keys/s, {SATURATION} |\n"
-          "|---|---:|---:|---:|---:|")
+               (THROUGHPUT, "p99", ".0f"), (SATURATION, "rate", ",.0f"))
+    print(f"\n| Program | Added median, ms | Added p99, ms | Keys/s, {THROUGHPUT} | p99, {THROUGHPUT}, ms "
+          f"| Keys/s, {SATURATION} |\n|---|{'---:|' * len(columns)}")
     for title, loads in results.items():
         print(f"| {title} | {' | '.join(value_range(loads[load], name, spec) for load, name, spec in columns)} |")
     print("\n| Program | Measurements | Checkpoints or rewrites | Expired records | Errors | Generator lag, ms |\n"
@@ -282,6 +295,7 @@ def main():
         setup.prepare()
         results = run_rounds(setup, started)
         print_results(results)
+        print_ratios(results)
     if any(run["errors"] for loads in results.values() for rounds in loads.values() for run in rounds):
         raise SystemExit("some requests failed or were not recorded")
 

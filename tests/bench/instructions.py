@@ -18,7 +18,7 @@ from tests.bench.workloads import USERS, WORKLOADS, make_workload
 from tests.harness.client import Connection
 from tests.harness.postgres import NO_FSYNC, Postgres
 from tests.harness.proxy import Oncegate
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import let_time_pass, wait_until
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 IDLE_SECONDS = 4  # A multiple of the periods of the proxy's frequent background tasks.
@@ -75,6 +75,8 @@ class CountedProxy(Oncegate):
 class TracedProxy(Oncegate):
     """Runs `binary` under strace."""
 
+    TRACED = f"!{TIMED_CALLS}"
+
     def __init__(self, directory, config, binary):
         super().__init__(directory, config, out_path=os.devnull)
         self._binary = binary
@@ -82,7 +84,7 @@ class TracedProxy(Oncegate):
 
     def _program(self):
         return ["strace", "--daemonize", "--follow-forks", f"--output={self._trace}", "--raw=all",
-                f"--trace=!{TIMED_CALLS}", self._binary]
+                f"--trace={self.TRACED}", self._binary]
 
     def calls(self):
         """Returns the number of system calls that the worker has started since the previous call."""
@@ -93,6 +95,10 @@ class TracedProxy(Oncegate):
         calls = re.findall(rb"^(\d+) +(\w+)\(", text, re.MULTILINE)
         worker = statistics.mode(thread for thread, name in calls if name.startswith(b"recv"))
         return sum(thread == worker for thread, _ in calls)
+
+
+class FullyTracedProxy(TracedProxy):
+    TRACED = "all"
 
 
 def pass_through(workload, number):
@@ -168,26 +174,44 @@ def count_system_calls(proxy, workload, cases, _options, _label):
     return {name: sorted(values)[:5] for name, values in counts.items()}
 
 
-# The kind of proxy and the function that count each unit.
-COUNTERS = {"instructions": (CountedProxy, count_instructions), "system calls": (TracedProxy, count_system_calls)}
+def count_lone_calls(proxy, workload, cases, options, _label):
+    """Returns all system calls of the worker for each request, with one request at a time."""
+    workload.get(0)
+    counts = {name: [] for name, _, _ in cases}
+    with Connection(proxy.port) as connection:
+        for name, request, replayed in cases:
+            for number in range(options.requests):
+                connection.send(request(workload, number))
+                expect_response(proxy, connection, name, replayed)
+                let_time_pass(0.01, "the proxy becomes idle")
+                counts[name].append(proxy.calls())
+    # The middle half omits the first request and those during background work.
+    return {name: sorted(values)[len(values) // 4:len(values) - len(values) // 4] for name, values in counts.items()}
+
+
+# The kind of proxy, the function that counts and the handoff of each unit. The default handoff polls the upstream's
+# socket, so its counts under load would depend on timing.
+COUNTERS = {"instructions": (CountedProxy, count_instructions, "reuse"),
+            "system calls": (TracedProxy, count_system_calls, "reuse"),
+            "lone system calls": (FullyTracedProxy, count_lone_calls, "auto")}
 
 
 def measurements(options):
     """Returns the unit, the store, the name of the workload and the cases of each selected measurement."""
     if options.new_key is not None:
         return [("instructions", options.only or "postgres", name, [NEW_KEY]) for name in options.new_key or WORKLOADS]
-    # System calls are counted on SQLite, which has its own thread. On PostgreSQL, the worker's calls would include
+    # The calls of a burst are counted on SQLite, which has its own thread. On PostgreSQL, the worker's calls would include
     # those of the batches, whose size depends on timing.
     rows = [*(("instructions", store, "sdk", CASES) for store in STORES),
             *(("instructions", "postgres", name, [NEW_KEY]) for name in WORKLOADS if name != "sdk"),
-            ("system calls", "sqlite", "sdk", CASES)]
+            ("system calls", "sqlite", "sdk", CASES), ("lone system calls", "postgres", "sdk", [NEW_KEY])]
     return [row for row in rows if options.only in (None, row[1])]
 
 
 def measure(measurement, options, directory, upstream):
     """Returns the counts of each binary. Each binary gets an empty database."""
     unit, store, name, cases = measurement
-    (kind, count), workload = COUNTERS[unit], make_workload(name, directory)
+    (kind, count, handoff), workload = COUNTERS[unit], make_workload(name, directory)
     results = []
     with contextlib.ExitStack() as cleanup:
         if store == "postgres":
@@ -199,8 +223,7 @@ def measure(measurement, options, directory, upstream):
             url = server.new_database() if store == "postgres" else f"sqlite:{own}/bench.db"
             # Valgrind is too slow for the default timeout and cache lifetime on a busy machine.
             settings = {"url": url, "timeout": "10s", "cache": {"max_age": "30s"}}
-            # The default handoff polls the upstream's socket, so its counts would depend on timing.
-            proxy = kind(own, configuration(upstream, settings, handoff="reuse", workload=workload), binary)
+            proxy = kind(own, configuration(upstream, settings, handoff=handoff, workload=workload), binary)
             try:
                 results.append(count(proxy.start(), workload, cases, options, f"{number}-{store}-{name}"))
             finally:

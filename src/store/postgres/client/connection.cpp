@@ -1,6 +1,7 @@
 #include "store/postgres/client/connection.hpp"
 
 #include <fmt/format.h>
+#include <poll.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -105,9 +106,11 @@ std::optional<StoreError> first_error(const PgReplies& replies) {
 }
 
 bool PgConnection::is_alive() {
-    // Read twice, because the first read may return the server's termination message and only the second the EOF.
     auto* handle = handle_.get();
-    return PQconsumeInput(handle) == 1 && PQconsumeInput(handle) == 1 && PQstatus(handle) == CONNECTION_OK;
+    pollfd input{PQsocket(handle), POLLIN, 0};
+    // Read twice, because the first read may return the server's termination message and only the second the EOF.
+    return (::poll(&input, 1, 0) == 0 || (PQconsumeInput(handle) == 1 && PQconsumeInput(handle) == 1)) &&
+           PQstatus(handle) == CONNECTION_OK;
 }
 
 bool PgConnection::is_query_pending() {

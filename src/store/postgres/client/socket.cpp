@@ -3,7 +3,7 @@
 #include <openssl/ssl.h>
 #include <unistd.h>
 
-#include <boost/asio/posix/stream_descriptor.hpp>
+#include <boost/asio/posix/basic_stream_descriptor.hpp>
 #include <utility>
 
 #include "base/clock.hpp"
@@ -15,24 +15,25 @@ bool has_decrypted_input(PGconn* connection) {
     return tls != nullptr && SSL_pending(tls) > 0;
 }
 
-/// State shared with pending wait handlers, which may run after the PgSocket is destroyed. Each watched descriptor gets
-/// a new State, so that a late handler cannot mark a newer descriptor as ready.
+/// State shared with pending handlers, which may run after the PgSocket is destroyed.
 struct PgSocket::State {
-    explicit State(const Executor& executor) : descriptor(executor), wake(executor) {}
+    explicit State(const Executor& executor) : descriptor(executor), timer(executor) {}
 
-    asio::posix::stream_descriptor descriptor;
-    Timer wake;
-    struct {
-        bool is_armed = false;
-        bool is_ready = false;
-    } read, write;
+    void close() {
+        error_code ignored;
+        descriptor.close(ignored);
+        timer.cancel();
+    }
+
+    asio::posix::basic_stream_descriptor<Executor> descriptor;
+    Timer timer;
+    std::uint64_t finished_waits = 0;  ///< Keeps a late handler from interrupting a later wait.
 };
 
 PgSocket::PgSocket(const Executor& executor) : state_(std::make_shared<State>(executor)) {}
 
 PgSocket::~PgSocket() {
-    boost::system::error_code ignored;
-    if (state_) state_->descriptor.close(ignored);
+    if (state_) state_->close();
 }
 
 PgSocket::PgSocket(PgSocket&&) noexcept = default;
@@ -43,12 +44,10 @@ PgSocket& PgSocket::operator=(PgSocket&& other) noexcept {
 }
 
 bool PgSocket::watch(int socket) {
-    const auto executor = state_->wake.get_executor();
-    boost::system::error_code error;
-    state_->descriptor.close(error);
-    state_ = std::make_shared<State>(executor);
+    state_->close();
     const int copy = socket < 0 ? -1 : ::dup(socket);
     if (copy < 0) return false;
+    error_code error;
     state_->descriptor.assign(copy, error);
     if (!error) return true;
     ::close(copy);
@@ -56,28 +55,23 @@ bool PgSocket::watch(int socket) {
 }
 
 Task<bool> PgSocket::wait(PgWait event, std::chrono::steady_clock::time_point deadline) {
+    using Wait = asio::posix::descriptor_base;
+    if (base::SteadyClock::now() >= deadline) co_return false;
     const auto state = state_;
-    const bool read = event != PgWait::write;
-    const bool write = event != PgWait::read;
-    const auto arm = [&state](auto& direction, asio::posix::stream_descriptor::wait_type type) {
-        if (direction.is_armed) return;
-        direction = {.is_armed = true, .is_ready = false};
-        state->descriptor.async_wait(type, [state, &direction](const boost::system::error_code&) {
-            direction = {.is_armed = false, .is_ready = true};  // On error, libpq reports the cause.
-            state->wake.cancel();
-        });
+    const auto interrupt = [state, number = state->finished_waits](error_code error) {
+        if (error != asio::error::operation_aborted && number == state->finished_waits) state->descriptor.cancel(error);
     };
-    if (read) arm(state->read, asio::posix::stream_descriptor::wait_read);
-    if (write) arm(state->write, asio::posix::stream_descriptor::wait_write);
-    const auto ready = [&] { return (read && state->read.is_ready) || (write && state->write.is_ready); };
-    while (!ready() && base::SteadyClock::now() < deadline) {
-        state->wake.expires_at(deadline);
-        co_await state->wake.async_wait(as_result);
-    }
-    const bool was_ready = ready();
-    state->read.is_ready = false;
-    state->write.is_ready = false;
-    co_return was_ready;
+    state->timer.expires_at(deadline);
+    state->timer.async_wait(interrupt);
+    if (event == PgWait::read_or_write) state->descriptor.async_wait(Wait::wait_write, interrupt);
+    auto [error] =
+        co_await state->descriptor.async_wait(event == PgWait::write ? Wait::wait_write : Wait::wait_read, as_result);
+    // After any other error, libpq reports the cause.
+    const bool is_ready = error != asio::error::operation_aborted || base::SteadyClock::now() < deadline;
+    ++state->finished_waits;
+    state->timer.cancel();
+    if (event == PgWait::read_or_write) state->descriptor.cancel(error);
+    co_return is_ready;
 }
 
 }  // namespace oncegate::store
