@@ -42,7 +42,7 @@ class Crash(OnPostgres, runbook_test.RunbookCase, RecordsCase):
                           "order_id integer, created_at timestamptz DEFAULT now())")
         self.app = self.upstream(self.charge)
         config = self.config(self.app, {**LABELS, "lease": "5s", "ttl": "24h"})
-        config["routes"][0]["name"] = "payments"
+        config["routes"][0]["name"] = "api"
         self.gate = self.proxy(config)
         self.keys = {order: str(uuid.uuid4()) for order in range(200)}
 

@@ -7,6 +7,7 @@ import os
 import pathlib
 import re
 import subprocess
+import uuid
 
 import pytest
 
@@ -64,6 +65,31 @@ class Records(RunbookCase):
         self.assert_problem(proxy.post("blocked"), "outcome-unknown")
         self.assert_replay_of(new, proxy.post("new"))
         self.assertEqual((proxy.post("old").status, upstream.hits()), (201, 4))
+
+    def test_both_remedies_complete_a_payment_whose_token_expired_behind_a_redirect(self):
+        def handle(request):
+            if request.target == "/pay":
+                return response_bytes(307, b"", [("Location", "/pay/v2")])
+            if request.get("Authorization") == "Bearer expired":
+                return response_bytes(401)
+            ledger.append(request.key)
+            return response_bytes(201)
+
+        def pay(key, token, target):
+            return proxy.post(key, target=target, fields=[("Authorization", f"Bearer {token}")])
+
+        ledger, keys = [], [str(uuid.uuid4()) for _ in range(2)]
+        _, proxy = self.setup_pair(handle)
+        for key, is_released in zip(keys, (False, True), strict=True):
+            self.assertEqual([pay(key, "expired", target).status for target in ("/pay", "/pay/v2")], [307, 401])
+            refusal = pay(key, "new", "/pay")
+            self.assert_problem(refusal, "credentials-mismatch")
+            if is_released:
+                self.run_shell(proxy, f"oncegate keys release {refusal.json()['reference']} --state completed "
+                                      "--reason 'only a redirect'")
+                self.assertEqual(pay(key, "new", "/pay").status, 307)
+            self.assert_replay_of(pay(key, "new", "/pay/v2"), pay(key, "new", "/pay/v2"))
+        self.assertEqual(ledger, keys)
 
     def test_each_payment_executes_once_after_recorded_errors(self):
         def handle(request):
