@@ -206,17 +206,25 @@ install_current() {
 
 install_node() { install_current node 26 nodejs node npm npx; }
 
-# Provides GCC and CMake, which Debian 12 and 13 have only in older versions.
-install_toolchain() {
-    local cache
-    install_current "$CXX" 16 gxx gcc g++ c++ gcov gcc-ar gcc-ranlib
-    install_current cmake 4.4 cmake cmake ctest cpack
-    # A build folder keeps the compiler and the CMake program that first configured it.
-    for cache in "${toolchain%/*}"/*/CMakeCache.txt; do
-        if grep -qsx 'CMAKE_CACHE_MAJOR_VERSION:INTERNAL=3' "$cache"; then
-            rm -rf "${cache%/*}"/{CMakeCache.txt,CMakeFiles,build.ninja}
+# The specs of conda-forge's compiler add its own folder to the library path of every program. An installed program
+# would search the checkout even for the C library, so whoever can write there could run code as the program's user.
+remove_compiler_specs() {
+    local program specs=("$toolchain"/gxx/lib/gcc/*/*/{conda.,}specs)
+    if [ ! -e "${specs[-1]}" ]; then return 0; fi
+    # The build does not depend on the specs, so it links a program again only if the program is missing.
+    for program in "${toolchain%/*}"/{,*/}{src,tests}/*; do
+        if [ -x "$program" ] && [[ $(readelf --dynamic "$program" 2>/dev/null) == */toolchain/gxx/lib* ]]; then
+            rm "$program"
         fi
     done
+    rm -f "${specs[@]}"
+}
+
+# Provides GCC and CMake, which Debian 12 and 13 have only in older versions.
+install_toolchain() {
+    install_current "$CXX" 16 gxx gcc g++ c++ gcov gcc-ar gcc-ranlib
+    remove_compiler_specs
+    install_current cmake 4.4 cmake cmake ctest cpack
 }
 
 # Prints the installed version of Boost if it is supported.
