@@ -16,7 +16,7 @@ defaults:
 jobs:
   test:
     name: Run ${{ matrix.command }} on Debian ${{ matrix.debian }}
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 60
     strategy:
       fail-fast: false
@@ -31,7 +31,7 @@ jobs:
     steps:
       - name: Install Git
         run: apt-get update -q && apt-get install -y -q --no-install-recommends ca-certificates git
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       # The workspace belongs to the runner's user, but the container runs as root.
@@ -39,7 +39,7 @@ jobs:
       - uses: ./.github/actions/micromamba
       - run: ${{ matrix.command }}
       - if: always()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: reports ${{ strategy.job-index }} on Debian ${{ matrix.debian }}
           path: build/reports

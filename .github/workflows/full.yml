@@ -16,13 +16,13 @@ defaults:
 jobs:
   arm64:
     name: Cross-compile for arm64 and test under emulation
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 90
     container:
       image: debian:12
       options: --init
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - uses: ./.github/actions/micromamba
@@ -30,13 +30,13 @@ jobs:
 
   conda:
     name: Build with conda-forge's compiler and libraries
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
           generate-run-shell: false
@@ -44,7 +44,7 @@ jobs:
 
   test:
     name: Run ${{ matrix.options }} on Debian 12
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 360
     # One job could exceed the time limit. Together, the groups are tests/run.sh --full.
     strategy:
@@ -64,7 +64,7 @@ jobs:
     steps:
       - name: Install Git
         run: apt-get update -q && apt-get install -y -q --no-install-recommends ca-certificates git
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       # The workspace belongs to the runner's user, but the container runs as root.
@@ -72,7 +72,7 @@ jobs:
       - uses: ./.github/actions/micromamba
       - run: tests/run.sh ${{ matrix.options }}
       - if: always()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: reports ${{ matrix.options }}
           path: build/reports

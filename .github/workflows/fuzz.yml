@@ -19,19 +19,19 @@ defaults:
 jobs:
   fuzz:
     name: Run each fuzz target for five minutes
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 300
     container:
       image: debian:12
       # LeakSanitizer needs ptrace.
       options: --init --cap-add=SYS_PTRACE
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - uses: ./.github/actions/micromamba
       # A cache entry is immutable, so each run restores the newest entry and saves another.
-      - uses: actions/cache/restore@v4
+      - uses: actions/cache/restore@v6
         id: corpus
         with:
           path: build/fuzz/found
@@ -39,12 +39,12 @@ jobs:
           restore-keys: fuzz-corpus-
       # The script does not pass -seed, so libFuzzer chooses a new seed for each run.
       - run: tests/fuzz/run.sh --seconds 300
-      - uses: actions/cache/save@v4
+      - uses: actions/cache/save@v6
         if: ${{ !cancelled() }}
         with:
           path: build/fuzz/found
           key: ${{ steps.corpus.outputs.cache-primary-key }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: failure()
         with:
           name: failing-inputs

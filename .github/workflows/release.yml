@@ -16,12 +16,12 @@ defaults:
 jobs:
   version:
     name: Check that the tag matches the project version
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 5
     outputs:
       image: ${{ steps.name.outputs.image }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: grep -F "project(oncegate VERSION ${GITHUB_REF_NAME#v} " CMakeLists.txt
@@ -29,28 +29,48 @@ jobs:
       - id: name
         run: echo "image=ghcr.io/${GITHUB_REPOSITORY,,}" >>"$GITHUB_OUTPUT"
 
+  attestations:
+    name: Check that the repository can store attestations
+    needs: version
+    runs-on: ubuntu-26.04
+    timeout-minutes: 5
+    permissions:
+      contents: read
+      id-token: write
+      attestations: write
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      # A private repository needs GitHub Enterprise Cloud for attestations. Without this trial, its release would stop
+      # after it has pushed the images.
+      - if: github.event.repository.private
+        uses: actions/attest@v4
+        with:
+          subject-path: CMakeLists.txt
+
   citus:
     name: Check that the SQL was verified on Citus
     needs: version
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 30
     container:
       image: debian:12
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - uses: ./.github/actions/micromamba
       - run: tests/run.sh --step citus-verified
 
   test:
-    needs: [version, citus]
+    needs: [version, attestations, citus]
     uses: ./.github/workflows/ci.yml
 
   package:
     name: Build the package for Debian ${{ matrix.debian }}
     needs: test
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 60
     strategy:
       matrix:
@@ -60,7 +80,7 @@ jobs:
       # The archive's test reads the memory map of another user's process.
       options: --cap-add=SYS_PTRACE
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - uses: ./.github/actions/micromamba
@@ -86,7 +106,7 @@ jobs:
           ONCEGATE_BIN=build/optimized/src/oncegate python3 -B -m pytest -m full tests/deploy/archive_test.py \
             --junitxml=build/archive.xml
           grep -q 'skipped="0"' build/archive.xml
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: debian-${{ matrix.debian }}
           path: build/dist
@@ -95,7 +115,7 @@ jobs:
   package-arm64:
     name: Cross-compile the arm64 package for Debian ${{ matrix.debian }}
     needs: test
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 90
     strategy:
       matrix:
@@ -104,7 +124,7 @@ jobs:
       image: debian:${{ matrix.debian }}
       options: --init
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - uses: ./.github/actions/micromamba
@@ -115,7 +135,7 @@ jobs:
               "build/dist/oncegate_${GITHUB_REF_NAME#v}_debian${{ matrix.debian }}_arm64.deb"
       - if: matrix.debian == 12
         run: cp build/arm64/dist/*.tar.gz build/dist
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: debian-${{ matrix.debian }}-arm64
           path: build/dist
@@ -130,10 +150,10 @@ jobs:
       matrix:
         # Each image is built on its own architecture, because the training run executes the program.
         include:
-          - { architecture: amd64, runner: ubuntu-24.04 }
-          - { architecture: arm64, runner: ubuntu-24.04-arm }
+          - { architecture: amd64, runner: ubuntu-26.04 }
+          - { architecture: arm64, runner: ubuntu-26.04-arm }
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Build and check the image
@@ -148,14 +168,14 @@ jobs:
           docker save "oncegate:$version" | gzip -n >"oncegate-$version-image-${{ matrix.architecture }}.tar.gz"
           echo "version=$version" >>"$GITHUB_OUTPUT"
       # deploy/sbom.sh would omit the packages of the base image.
-      - uses: anchore/sbom-action@e22c389904149dbc22b58101806040fa8d37a610 # v0.24.0
+      - uses: anchore/sbom-action@dfcb83b97731532d72be422cbc51ee64adb6fd56 # v0.24.4
         with:
           image: oncegate:${{ steps.build.outputs.version }}
           format: cyclonedx-json
           output-file: oncegate-image-${{ matrix.architecture }}.cdx.json
           upload-artifact: false
           upload-release-assets: false
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: image-${{ matrix.architecture }}
           path: oncegate-*
@@ -165,7 +185,7 @@ jobs:
     name: Push the image for ${{ matrix.architecture }}
     # Nothing is published until every build has succeeded.
     needs: [version, package, package-arm64, image]
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 15
     strategy:
       matrix:
@@ -175,13 +195,14 @@ jobs:
       packages: write
       id-token: write
       attestations: write
+      artifact-metadata: write
     env:
       IMAGE: ${{ needs.version.outputs.image }}
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: image-${{ matrix.architecture }}
-      - uses: docker/login-action@v3
+      - uses: docker/login-action@v4
         with:
           registry: ghcr.io
           username: ${{ github.actor }}
@@ -196,7 +217,7 @@ jobs:
           docker push "$tag"
           digest=$(docker buildx imagetools inspect "$tag" --format '{{json .Manifest}}' | jq -er .digest)
           echo "digest=$digest" >>"$GITHUB_OUTPUT"
-      - uses: actions/attest-sbom@v3
+      - uses: actions/attest@v4
         with:
           subject-name: ${{ env.IMAGE }}
           subject-digest: ${{ steps.image.outputs.digest }}
@@ -206,24 +227,25 @@ jobs:
   publish:
     name: Publish the release
     needs: [version, push-image]
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 15
     permissions:
       contents: write
       packages: write
       id-token: write
       attestations: write
+      artifact-metadata: write
     env:
       IMAGE: ${{ needs.version.outputs.image }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           merge-multiple: true
       # Helm also uses Docker's credentials.
-      - uses: docker/login-action@v3
+      - uses: docker/login-action@v4
         with:
           registry: ghcr.io
           username: ${{ github.actor }}
@@ -235,7 +257,7 @@ jobs:
           docker buildx imagetools create --tag "$tag" "$tag-amd64" "$tag-arm64"
           digest=$(docker buildx imagetools inspect "$tag" --format '{{json .Manifest}}' | jq -er .digest)
           echo "digest=$digest" >>"$GITHUB_OUTPUT"
-      - uses: actions/attest-build-provenance@v3
+      - uses: actions/attest@v4
         with:
           subject-name: ${{ env.IMAGE }}
           subject-digest: ${{ steps.image.outputs.digest }}
@@ -249,13 +271,13 @@ jobs:
           helm template "oncegate-$version.tgz" --kube-version 1.30.0 | grep -F "$IMAGE:$version"
           helm push "oncegate-$version.tgz" "oci://$IMAGE/charts" 2>&1 | tee push.log
           grep '^Digest: ' push.log | sed 's/^Digest: /digest=/' >>"$GITHUB_OUTPUT"
-      - uses: actions/attest-build-provenance@v3
+      - uses: actions/attest@v4
         with:
           subject-name: ${{ env.IMAGE }}/charts/oncegate
           subject-digest: ${{ steps.chart.outputs.digest }}
           push-to-registry: true
       - run: sha256sum oncegate* >SHA256SUMS
-      - uses: actions/attest-build-provenance@v3
+      - uses: actions/attest@v4
         with:
           subject-checksums: SHA256SUMS
       - name: Create the release

@@ -5,7 +5,7 @@ runs:
   steps:
     - run: apt-get update -q && apt-get install -y -q --no-install-recommends ca-certificates
       shell: bash
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@v3
       with:
         micromamba-binary-path: /usr/local/bin/micromamba
         init-shell: none
