@@ -167,7 +167,7 @@ install_dependencies() {
     install_postgresql
     if [ "$tier" = default ]; then return 0; fi
 
-    install_missing clang-22 clang-tidy-22 lld-22 libclang-rt-22-dev nghttp2-client shellcheck python3-uvicorn \
+    install_missing clang{,-format,-tidy}-22 lld-22 libclang-rt-22-dev nghttp2-client shellcheck python3-uvicorn \
         python3-flask libhttp-parser-dev python3-django-cors-headers python3-psycopg2 python3-oauthlib
     install_wrk
     install_programs nginx:nginx-light pgbouncer:pgbouncer prometheus:prometheus haproxy:haproxy \
@@ -192,8 +192,6 @@ install_dependencies() {
     install_programs promtool:promtool  # a separate package since Debian 13
     # Ubuntu provides Chromium only as a snap.
     if apt_offers chromium; then install_programs chromium:chromium; else install_programs chromium:chromium-browser; fi
-    # Other versions format differently, so the format test is skipped where version 14 is unavailable.
-    if apt_offers clang-format-14; then install_missing clang-format-14; fi
     install_ruff
     install_node_modules
 }

@@ -1,7 +1,5 @@
-"""Checks C++ formatting with clang-format 14 (Debian 12). Other versions format differently and are not used."""
+"""Checks C++ formatting with clang-format 22. Other versions format differently and are not used."""
 
-import re
-import shutil
 import subprocess
 import unittest
 
@@ -10,22 +8,12 @@ import pytest
 from tests.harness.paths import ROOT
 from tests.tidy.source_tree import CPP, files
 
-pytestmark = pytest.mark.ci
+pytestmark = pytest.mark.needs("clang-format-22")
 
 
-def formatter() -> str | None:
-    for name in ("clang-format-14", "clang-format"):
-        if path := shutil.which(name):
-            version = subprocess.run([path, "--version"], capture_output=True, text=True, check=True).stdout
-            if re.search(r"version 14\.", version):
-                return path
-    return None
-
-
-@unittest.skipUnless(formatter(), "clang-format 14 is not installed")
 class Format(unittest.TestCase):
     def check(self, *arguments: str, source: str | None = None) -> subprocess.CompletedProcess:
-        command = [formatter(), "--dry-run", "-Werror", "--style=file", *arguments]
+        command = ["clang-format-22", "--dry-run", "-Werror", "--style=file", *arguments]
         return subprocess.run(command, cwd=ROOT, input=source, capture_output=True, text=True, check=False)
 
     def test_misformatted_file_is_reported(self):
