@@ -112,6 +112,17 @@ for step in "${steps[@]}"; do
     esac
 done
 selection=$keywords$names$label
+label_folder=''  # Some labels, such as postgres, name no folder.
+if [ -n "$label" ] && [ -d "tests/$label" ]; then label_folder=tests/$label; fi
+
+# Succeeds if -L names no folder, or one that has a file whose name matches the regular expression $1.
+label_may_have() {
+    [ -z "$label_folder" ] ||
+        [ -n "$(find "$label_folder" -name node_modules -prune -o -regextype egrep -regex ".*/$1" -print -quit)" ]
+}
+selects_cpp() { { [ -z "$keywords" ] || [ -n "$names" ]; } && label_may_have '[^/]*\.cpp'; }
+selects_python() { { [ -z "$names" ] || [ -n "$keywords" ]; } && label_may_have '(test_[^/]*|[^/]*_test)\.py'; }
+needs_program() { selects_python && [ "$label" != tidy ]; }  # The tests in tidy read only the sources.
 
 # Starts a command of the step $1 in the background at the lowest priority, so that it uses the CPU time that the
 # installation and the tests leave idle. The step waits for it.
@@ -142,13 +153,36 @@ clean_up() {
     if [ -n "$run_directory" ]; then rm -rf "$run_directory"; fi
 }
 
+configure() {
+    say "Building $1"
+    cmake --preset "$1" -DBUILD_TESTING=ON
+}
+
+compile() { cmake --build "build/$1" -j "$(build_jobs)" --target "${@:2}" </dev/null; }
+
 # Builds the preset $1. The remaining arguments are the targets.
-build() {
-    local preset=$1
-    shift
-    say "Building $preset"
-    cmake --preset "$preset" -DBUILD_TESTING=ON
-    cmake --build "build/$preset" -j "$(build_jobs)" --target "$@" </dev/null
+build() { configure "$1"; compile "$@"; }
+
+# Prints the targets that the selected tests of the preset $1 need. A preset may lack some of them.
+needed_targets() {
+    if needs_program && [[ $1 != @(tsan|fuzz) ]]; then  # No Python test runs on these presets.
+        echo oncegate
+        if [[ $label == @(|chaos) ]]; then echo oncegate_faulty; fi
+    fi
+    if ! selects_cpp; then return 0; fi
+    case $label in
+        postgres) echo store_tests ;;
+        fuzz) echo tests/fuzz/all ;;
+        *) if [ -n "$label_folder" ]; then echo "${label}_tests"; else echo all; fi ;;
+    esac
+}
+
+# Builds what the selected tests need from the preset $1.
+build_selection() {
+    local targets
+    configure "$1"
+    mapfile -t targets < <(ninja -C "build/$1" -t targets all | cut -d: -f1 | grep -xFf <(needed_targets "$1"))
+    if [ ${#targets[@]} -gt 0 ]; then compile "$1" "${targets[@]}"; fi
 }
 
 # Prints the directory for temporary files. The tests create hundreds of databases, which is much faster in memory.
@@ -187,7 +221,7 @@ attempt() {
 # Runs the C++ tests of the preset $2 and names the report $1. The remaining arguments are passed to ctest.
 cpp_tests() {
     local no_tests=error
-    if [ -n "$keywords" ] && [ -z "$names" ]; then return 0; fi
+    selects_cpp || return 0
     if [ -n "$selection" ]; then no_tests=ignore; fi
     # Bash makes a background command ignore these signals.
     attempt "$1" env --default-signal=INT,QUIT ctest --test-dir "build/$2" --output-on-failure --no-tests="$no_tests" \
@@ -200,10 +234,12 @@ run_pytest() { "$python" -B -m pytest "$@" || { [ $? = 5 ] && [ -n "$selection" 
 # Runs the Python tests that match the marker expression $3 on the program of the preset $2, and names the report $1.
 # $4 is the file or folder to search.
 python_tests() {
-    if [ -n "$names" ] && [ -z "$keywords" ]; then return 0; fi
+    selects_python || return 0
+    if [[ -n ${4-} && -n $label_folder && $4/ != "$label_folder"/* ]]; then return 0; fi
     say "Running $1"
-    ONCEGATE_BIN=$PWD/build/$2/src/oncegate attempt "$1" run_pytest "${4-tests}" -n "$jobs" --max-worker-restart=0 \
-        -m "($3) and not manual${label:+ and $label}" -k "$keywords" --junitxml="$reports/$1.xml"
+    ONCEGATE_BIN=$PWD/build/$2/src/oncegate attempt "$1" run_pytest "${4-${label_folder:-tests}}" -n "$jobs" \
+        --max-worker-restart=0 -m "($3) and not manual${label:+ and $label}" -k "$keywords" \
+        --junitxml="$reports/$1.xml"
 }
 
 # Runs the tests with the marker `protocols` on the program of the preset $1.
@@ -216,10 +252,10 @@ protocol_tests() {
 
 # The system tests need only the program, so their results appear before the C++ tests are compiled.
 default_tests() {
-    build release oncegate
+    if needs_program; then build release oncegate; fi
     python_tests default-python release default
-    if [ -n "$keywords" ] && [ -z "$names" ]; then return 0; fi
-    build release all
+    selects_cpp || return 0
+    build_selection release
     cpp_tests default-c++ release
 }
 
@@ -256,10 +292,11 @@ asan_tests() {
 run_step() {
     # An early build is repeated here, because it can fail while apt replaces a library. Ninja keeps the finished work.
     case $1 in
-        ci | long | receipts | serial | protocols | postgres18) build release all ;;
+        ci | long | receipts | serial | protocols | postgres18) build_selection release ;;
         fresh-seeds) build release simulation_tests ;;
         citus-verified) build release store_tests ;;
-        asan | asan-system | tsan | fuzz) build "${1%-system}" all ;;
+        asan | asan-system | tsan | fuzz) build_selection "${1%-system}" ;;
+        optimized) needs_program || return 0 ;;
         debug | analysis | coverage-*) if [ -n "$selection" ]; then return 0; fi ;;
     esac
     case $1 in
@@ -300,7 +337,7 @@ run_step() {
 trap clean_up EXIT
 if may_install; then
     install_test_build_packages
-    if [ "${steps[0]}" = ci ] && [ -z "$install_only" ]; then start_early ci build release all; fi
+    if [ "${steps[0]}" = ci ] && [ -z "$install_only" ]; then start_early ci build_selection release; fi
     install_test_packages "$tier"
 fi
 if [ -n "$install_only" ]; then exit 0; fi
