@@ -8,6 +8,16 @@
 #   http://127.0.0.1:8080 and :8081   The proxies; a retry can go to either one
 #   http://127.0.0.1:9090             Prometheus
 #   http://127.0.0.1:3000             Grafana
+#
+# A new major version of PostgreSQL cannot open the old volume. To keep the records, run these commands in this folder
+# while the old containers are still running:
+#
+#   docker compose stop oncegate-1 oncegate-2
+#   docker compose exec -T postgres pg_dump -U oncegate >~/records.sql &&
+#       docker compose down && docker volume rm oncegate_records
+#   docker compose up -d --wait postgres &&
+#       docker compose exec -T postgres psql -U oncegate -1 -v ON_ERROR_STOP=1 -f - <~/records.sql &&
+#       docker compose up --build -d
 name: oncegate
 
 x-hardened: &hardened
@@ -60,14 +70,15 @@ services:
 
   postgres:
     <<: *hardened
-    image: postgres:15-bookworm
+    image: postgres:19-trixie
     user: postgres
     environment:
       POSTGRES_USER: oncegate
       POSTGRES_DB: oncegate
       POSTGRES_PASSWORD_FILE: /run/secrets/store/password
     volumes:
-      - records:/var/lib/postgresql/data
+      # Each major version has its own folder here. The image refuses to start if it finds only an older version's data.
+      - records:/var/lib/postgresql
       - store-secrets:/run/secrets/store:ro
     tmpfs: [/tmp, /var/run/postgresql]
     healthcheck: { test: [CMD, pg_isready, -U, oncegate, -h, 127.0.0.1], interval: 5s, timeout: 5s, retries: 12 }
@@ -78,7 +89,7 @@ services:
   # Generates the tokens and the database password on the first start, and stores them in volumes.
   secrets:
     <<: *hardened
-    image: postgres:15-bookworm
+    image: postgres:19-trixie
     user: root
     restart: "no"
     entrypoint: [sh, -euc]
@@ -96,7 +107,7 @@ services:
 
   prometheus:
     <<: *hardened
-    image: prom/prometheus:v3.5.0
+    image: quay.io/prometheus/prometheus:v3.17.0
     command: [--config.file=/etc/prometheus/prometheus.yaml, --storage.tsdb.path=/prometheus]
     ports: ["127.0.0.1:9090:9090"]
     volumes:
@@ -109,7 +120,7 @@ services:
 
   grafana:
     <<: *hardened
-    image: grafana/grafana:12.1.0
+    image: grafana/grafana:13.4.1-distroless
     environment:
       # Access is anonymous and read-only. No administrator account is created.
       GF_AUTH_ANONYMOUS_ENABLED: "true"
