@@ -68,9 +68,16 @@ function create_chart(canvas, type, format_value) {
   const stacked = type === 'bar';
   Chart.defaults.font.family = getComputedStyle(document.body).fontFamily;
   Chart.defaults.font.size = 11;
-  const x = { stacked, grid: { display: false, drawBorder: false }, ticks: { maxRotation: 0, autoSkip: false } };
+  // Chart.js 4 reads `border`, and Debian's Chart.js 3 reads `drawBorder`.
+  const x = {
+    stacked,
+    border: { display: false },
+    grid: { display: false, drawBorder: false },
+    ticks: { maxRotation: 0, autoSkip: false },
+  };
   const y = {
     ...(stacked ? { stacked, beginAtZero: true } : logarithmic_axis),
+    border: { display: false },
     grid: { drawBorder: false, drawTicks: false },
     ticks: { maxTicksLimit: 6, padding: 8, precision: 0, callback: format_value },
   };

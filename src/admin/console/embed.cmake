@@ -1,8 +1,8 @@
 # Generates a source file that embeds the console's files and the installed Chart.js in oncegate_admin.
 find_file(ONCEGATE_CHART_JS chart.min.js PATHS /usr/share/javascript/chart.js NO_DEFAULT_PATH
-    DOC "The file chart.min.js of Chart.js 3")
+    DOC "The file chart.umd.min.js of Chart.js 4, or chart.min.js of Debian's Chart.js 3")
 if(NOT ONCEGATE_CHART_JS)
-  message(FATAL_ERROR "Chart.js 3 was not found. Install libjs-chart.js, or pass -DONCEGATE_CHART_JS=DIR/chart.min.js.")
+  message(FATAL_ERROR "Chart.js was not found. Install libjs-chart.js, or pass -DONCEGATE_CHART_JS=DIR/chart.umd.min.js.")
 endif()
 
 set(content_type.html "text/html; charset=utf-8")
@@ -15,6 +15,9 @@ file(GLOB console_files CONFIGURE_DEPENDS ${folder}/*.html ${folder}/*.css ${fol
 set(console_entries "")
 foreach(file ${console_files} ${ONCEGATE_CHART_JS})
   get_filename_component(name ${file} NAME)
+  if(file STREQUAL ONCEGATE_CHART_JS)
+    set(name chart.min.js)  # index.html loads each version by this name.
+  endif()
   get_filename_component(extension ${file} LAST_EXT)
   file(READ ${file} content)
   string(APPEND console_entries "    {\"${name}\", \"${content_type${extension}}\", R\"file(${content})file\"sv},\n")
