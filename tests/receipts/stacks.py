@@ -258,10 +258,14 @@ def build_spring(directory, probe):
     sources = [source for source in (*EXAMPLES.glob("spring/src/**/*.java"), *PROBES.glob("spring/*.java"))
                if source.name != "Application.java"]
     for source in sources:
-        # Spring 4.3 has the older servlet package, and its interfaces have no default methods.
+        # Spring 4.3 has the older servlet package, and its interfaces have no default methods. Jackson 2 has another
+        # package, and its exceptions are checked.
         pathlib.Path(directory, source.name).write_text(
             source.read_text().replace("jakarta.servlet", "javax.servlet")
-            .replace("new TransactionSynchronization()", "new TransactionSynchronizationAdapter()"))
+            .replace("new TransactionSynchronization()", "new TransactionSynchronizationAdapter()")
+            .replace("tools.jackson", "com.fasterxml.jackson")
+            .replace("return value;\n        }",
+                     "return value;\n        } catch (IOException error) { throw new UncheckedIOException(error); }"))
     quick_start = "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-Xmx256m"
     subprocess.run(["javac", *(f"-J{flag}" for flag in quick_start), "-parameters", "-proc:none", "-cp", class_path,
                     "-d", ".", *(source.name for source in sources)], cwd=directory, check=True)

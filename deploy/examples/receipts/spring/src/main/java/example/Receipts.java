@@ -1,7 +1,6 @@
-// Last changed in Oncegate 1.2.0.
+// Last changed in Oncegate 1.7.0.
 package example;
 
-import com.fasterxml.jackson.databind.ObjectMapper;
 import jakarta.servlet.*;
 import jakarta.servlet.http.*;
 import java.io.*;
@@ -25,6 +24,7 @@ import org.springframework.transaction.support.*;
 import org.springframework.util.Assert;
 import org.springframework.web.context.request.*;
 import org.springframework.web.filter.OncePerRequestFilter;
+import tools.jackson.databind.ObjectMapper;
 
 /** Receipts for Spring Boot 3, on PostgreSQL, MariaDB or MySQL. Copy this file into a package that Spring scans. */
 @Component
@@ -122,8 +122,6 @@ public class Receipts {
             if (step == null && isNew) confirmAfterCommit(attempt, id, body);
             if (step == null && !isNew) attempt.state = State.COMMITTED;
             return value;
-        } catch (IOException error) {
-            throw new UncheckedIOException(error);
         } finally {
             if (!isReleased) rollBack(callbacks);
             if (isInFunction && !attempt.hasSteps) attempt.state = State.NOT_SAVED;
