@@ -8,7 +8,7 @@ import signal
 import subprocess
 import uuid
 
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import let_time_pass, wait_until
 from tests.receipts.probe import (ROLLBACK, TABLE, Probe, action, catch, has_response, once, query, sql, throw,
                                   transaction, value, with_and_without_key, with_and_without_key_if_confirmed)
 from tests.receipts.stacks import Postgresql
@@ -333,15 +333,18 @@ class Races(Probe):
     def withdraw_together(self, handler):
         """Returns the number of withdrawals and the sorted statuses. `handler` receives the actions that check the
         balance and the action that withdraws, and returns the actions of a request."""
-        account, gate, connections = uuid.uuid4().hex, self.gate(), []
+        account, gate, checked, connections = uuid.uuid4().hex, self.gate(), self.gate(), []
         has_funds = f"SELECT 1 WHERE NOT EXISTS (SELECT 1 FROM payments WHERE reference = '{account}')"
-        check = action("require", text=has_funds), action("sleep", milliseconds=100)
+        check = action("require", text=has_funds), checked
         withdraw = sql(f"INSERT INTO payments (reference, amount) VALUES ('{account}', 100)")
         for _ in range(5):
             self.new_operation()
             connections.append(self.send(gate, *handler(check, withdraw)))
         gate.wait(5)
         gate.open()
+        checked.wait()
+        let_time_pass(0.1, "the other requests check the balance too, unless a lock stops them")
+        checked.open()
         statuses = sorted(connection.receive().status for connection in connections)
         return self.count_payments(account), statuses
 
@@ -391,8 +394,11 @@ class OnServer(OnEveryDatabase):
 
     @with_and_without_key
     def test_retry_loop_protects_the_balance(self):
-        self.assert_never_overdrawn(
-            lambda check, withdraw: [action("retry", transaction(once(*check, withdraw), serializable=True))], {402})
+        """In InnoDB, each attempt takes a shared lock that blocks the other withdrawals. Without a pause between the
+        attempts, one of them can always hold that lock, and then no withdrawal ever commits."""
+        pause = action("sleep", milliseconds=100)
+        self.assert_never_overdrawn(lambda check, withdraw: [
+            action("retry", pause, transaction(once(*check, withdraw), serializable=True))], {402})
 
     def create_account(self):
         """Inserts a row with the amount 0, and returns the condition that selects it by its primary key."""
