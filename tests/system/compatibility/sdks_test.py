@@ -31,7 +31,8 @@ BODY = {"id": "a", "resource": "payment", "callConnectionId": "a",
 class SdkChecks:
     def check_all_sdks(self, start_proxy):
         """`start_proxy()` returns the server to which the SDKs connect. It must forward to `self.service`."""
-        fields = [("Content-Type", "application/json"), ("Request-Id", "req_1")]
+        # Without X-Trigger-Jwt, the SDK of Trigger.dev would send another request to obtain a token.
+        fields = [("Content-Type", "application/json"), ("Request-Id", "req_1"), ("X-Trigger-Jwt", "a")]
         self.service = self.upstream(response_bytes(201, json.dumps(BODY).encode(), fields))
         self.instance = start_proxy()
         self.certificate = CertificateAuthority(self.directory).issue("gateway")
