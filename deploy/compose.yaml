@@ -18,6 +18,8 @@
 #   docker compose up -d --wait postgres &&
 #       docker compose exec -T postgres psql -U oncegate -1 -v ON_ERROR_STOP=1 -f - <~/records.sql &&
 #       docker compose up --build -d
+#
+# Then delete records.sql, because it contains the recorded responses.
 name: oncegate
 
 x-hardened: &hardened
