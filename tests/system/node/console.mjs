@@ -1,4 +1,4 @@
-// Drives the admin console in a browser through an incident; see ../operations/console_test.py. Each output line is a JSON object.
+// Drives the admin console in a browser through an incident; see ../console/console_test.py. Each output line is a JSON object.
 // `{ "step": NAME }` asks the test to do something and waits for its result on standard input. The last line is the
 // report, with the observed page text.
 // Usage: node console.mjs CHROMIUM URL TOKEN

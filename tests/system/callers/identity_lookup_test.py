@@ -18,8 +18,8 @@ from tests.harness.proxy_command import ProxyCommandCase
 from tests.harness.tokens import HmacSigner, bearer
 from tests.harness.upstream import Gate
 from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
-from tests.system.security.new_token_test import ASYNC, BODY, MISMATCH, PREVIOUS, TokenCase, key_forms, pay
-from tests.system.security.verified_caller_test import WAIT, VerifiedCase
+from tests.system.callers.new_token_test import ASYNC, BODY, MISMATCH, PREVIOUS, TokenCase, key_forms, pay
+from tests.system.callers.verified_caller_test import WAIT, VerifiedCase
 
 LOOKUP = {"get": "/me", "id": "json:/id"}
 LOOKUPS = "oncegate_identity_lookups_total"

@@ -9,8 +9,8 @@ from tests.harness.cases import on_both_stores
 from tests.harness.load import unique_response
 from tests.harness.proxy import run_command
 from tests.harness.tokens import HmacSigner
-from tests.system.security.new_token_test import MISMATCH, pay
-from tests.system.security.verified_caller_test import VerifiedCase
+from tests.system.callers.new_token_test import MISMATCH, pay
+from tests.system.callers.verified_caller_test import VerifiedCase
 
 APART = "these users cannot be told apart"
 REMEDY = "a verified scope, such as [jwt:CLAIM] or [auth:NAME]"

@@ -18,7 +18,7 @@ from tests.harness.proxy import run_command
 from tests.harness.tokens import HmacSigner, bearer
 from tests.harness.upstream import CLOSE, Gate
 from tests.harness.waiting import wait_until
-from tests.system.security.new_token_test import ASYNC, BODY, COMMITTED, MISMATCH, PREVIOUS, TokenCase, key_forms, pay
+from tests.system.callers.new_token_test import ASYNC, BODY, COMMITTED, MISMATCH, PREVIOUS, TokenCase, key_forms, pay
 
 WAIT = {"action": "wait", "wait": "60s"}
 

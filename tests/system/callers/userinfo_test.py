@@ -16,7 +16,7 @@ from tests.harness.programs import NodeServer
 from tests.harness.tokens import bearer
 from tests.harness.upstream import Gate
 from tests.harness.waiting import wait_until
-from tests.system.security.new_token_test import MISMATCH, key_forms
+from tests.system.callers.new_token_test import MISMATCH, key_forms
 
 USERS = ("alice", "bob")
 

@@ -14,8 +14,8 @@ from tests.harness.proxy import is_sanitized_build
 from tests.harness.time_limits import assert_time_limit
 from tests.harness.tokens import bearer
 from tests.harness.waiting import DEFAULT_TIMEOUT, let_time_pass, wait_until
-from tests.system.security.identity_lookup_test import LOOKUPS, LookupCase, disconnect, repeated_after_timeout, user
-from tests.system.security.new_token_test import ASYNC, BODY, MISMATCH, pay
+from tests.system.callers.identity_lookup_test import LOOKUPS, LookupCase, disconnect, repeated_after_timeout, user
+from tests.system.callers.new_token_test import ASYNC, BODY, MISMATCH, pay
 
 
 def new_keys(count):

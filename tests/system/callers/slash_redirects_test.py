@@ -15,7 +15,7 @@ from tests.harness.programs import Gunicorn
 from tests.harness.tokens import HmacSigner
 from tests.harness.upstream import CLOSE
 from tests.harness.waiting import let_time_pass, wait_until
-from tests.system.security.new_token_test import BODY, MISMATCH, PREVIOUS, TokenCase, key_forms, pay
+from tests.system.callers.new_token_test import BODY, MISMATCH, PREVIOUS, TokenCase, key_forms, pay
 
 CORS = [("Access-Control-Allow-Origin", "https://shop.example"), ("Access-Control-Allow-Credentials", "true")]
 

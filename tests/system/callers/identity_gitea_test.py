@@ -21,7 +21,7 @@ from tests.harness.ports import free_port, is_listening
 from tests.harness.processes import spawn
 from tests.harness.tokens import bearer
 from tests.harness.waiting import wait_until
-from tests.system.security.new_token_test import MISMATCH, key_forms
+from tests.system.callers.new_token_test import MISMATCH, key_forms
 
 USERS = ("alice", "bob", "carol")
 PASSWORD = "correct-horse-1"
