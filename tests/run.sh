@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Installs the test dependencies, builds Oncegate and runs the tests. See tests/README.md.
+# Builds Oncegate and runs the tests, after install.sh has provided their dependencies. See tests/README.md.
 set -euo pipefail
 CDPATH='' cd "$(dirname "$0")/.."
 # shellcheck source=deploy/debian.sh
 source deploy/debian.sh
-# shellcheck source=tests/deploy/tools.sh
-source tests/deploy/tools.sh
+# shellcheck source=tests/install.sh
+source tests/install.sh
 
 usage() {
     cat <<'TEXT'
@@ -112,6 +112,17 @@ for step in "${steps[@]}"; do
     esac
 done
 selection=$keywords$names$label
+label_folder=''  # Some labels, such as postgres, name no folder.
+if [ -n "$label" ] && [ -d "tests/$label" ]; then label_folder=tests/$label; fi
+
+# Succeeds if -L names no folder, or one that has a file whose name matches the regular expression $1.
+label_may_have() {
+    [ -z "$label_folder" ] ||
+        [ -n "$(find "$label_folder" -name node_modules -prune -o -regextype egrep -regex ".*/$1" -print -quit)" ]
+}
+selects_cpp() { { [ -z "$keywords" ] || [ -n "$names" ]; } && label_may_have '[^/]*\.cpp'; }
+selects_python() { { [ -z "$names" ] || [ -n "$keywords" ]; } && label_may_have '(test_[^/]*|[^/]*_test)\.py'; }
+needs_program() { selects_python && [ "$label" != tidy ]; }  # The tests in tidy read only the sources.
 
 # Starts a command of the step $1 in the background at the lowest priority, so that it uses the CPU time that the
 # installation and the tests leave idle. The step waits for it.
@@ -142,69 +153,36 @@ clean_up() {
     if [ -n "$run_directory" ]; then rm -rf "$run_directory"; fi
 }
 
-# Installs the npm packages of each test folder whose lock file has changed.
-install_node_modules() {
-    local lock folder locks=(tests/*/node/package-lock.json)
-    if [ "$tier" = full ]; then
-        locks+=(tests/{system/sdks,differential/packages,receipts/outbox,bench/packages}/package-lock.json)
-        locks+=({deploy/examples/receipts/express,tests/receipts/probes/node}/package-lock.json)
-    fi
-    for lock in "${locks[@]}"; do
-        folder=$(dirname "$lock")
-        if cmp -s "$folder/node_modules/.from-lock" "$lock"; then continue; fi
-        say "Installing the npm packages of $folder"
-        npm ci --prefix "$folder" --ignore-scripts --no-audit --no-fund </dev/null
-        npm run --prefix "$folder" --if-present generate </dev/null
-        cp "$lock" "$folder/node_modules/.from-lock"
-    done
+configure() {
+    say "Building $1"
+    cmake --preset "$1" -DBUILD_TESTING=ON
 }
 
-install_dependencies() {
-    install_build_packages catch2 python3
-    if [ "${steps[0]}" = ci ] && [ -z "$install_only" ]; then start_early ci build release all; fi
-    install_missing curl ca-certificates openssl sqlite3 iproute2 procps python3-grpcio \
-        python3-psycopg python3-yaml python3-h2 gunicorn python3-django python3-pytest{,-xdist,-timeout}
-    install_postgresql
-    if [ "$tier" = default ]; then return 0; fi
-
-    install_missing clang-22 clang-tidy-22 lld-22 libclang-rt-22-dev nghttp2-client shellcheck python3-uvicorn \
-        python3-flask libhttp-parser-dev python3-django-cors-headers python3-psycopg2 python3-oauthlib
-    install_wrk
-    install_programs nginx:nginx-light pgbouncer:pgbouncer prometheus:prometheus haproxy:haproxy \
-        varnishd:varnish go:golang-go git:git
-    install_node
-    if [ "$tier" = full ]; then
-        install_deploy_tools
-        install_database_server postgresql 18
-        install_database_server mysql-server 9
-        install_database_server libpq 15.18  # a client that leaves decrypted input in OpenSSL
-        install_missing systemd man-db adduser file valgrind strace gnuplot-nox
-        install_missing default-jdk-headless libjetty9-java libtomcat10-embed-java php-fpm
-        install_missing redis-server libnginx-mod-http-lua lua-nginx-redis  # for the benchmark's smoke run
-        install_missing patroni python3-etcd caddy apache2-bin litmus docker-registry skopeo
-        install_missing python3-fastapi python3-sqlalchemy python3-asyncpg python3-aiosqlite python3-djangorestframework
-        install_missing mariadb-{server,client}-core nats-server golang-github-{lib-pq,mattn-go-sqlite3}-dev
-        install_missing golang-github-gin-gonic-gin-dev python3-alembic pgpool2
-        install_missing libspring-{context,expression,jdbc,orm,web-servlet}-java libjackson2-databind-java
-        install_missing lib{hibernate3,hikaricp,javassist,mariadb,postgresql-jdbc}-java
-        install_missing puma ruby-railties ruby-activerecord ruby-pg
-    fi
-    install_programs promtool:promtool  # a separate package since Debian 13
-    # Ubuntu provides Chromium only as a snap.
-    if apt_offers chromium; then install_programs chromium:chromium; else install_programs chromium:chromium-browser; fi
-    # Other versions format differently, so the format test is skipped where version 14 is unavailable.
-    if apt_offers clang-format-14; then install_missing clang-format-14; fi
-    install_ruff
-    install_node_modules
-}
+compile() { cmake --build "build/$1" -j "$(build_jobs)" --target "${@:2}" </dev/null; }
 
 # Builds the preset $1. The remaining arguments are the targets.
-build() {
-    local preset=$1
-    shift
-    say "Building $preset"
-    cmake --preset "$preset" -DBUILD_TESTING=ON
-    cmake --build "build/$preset" -j "$(build_jobs)" --target "$@" </dev/null
+build() { configure "$1"; compile "$@"; }
+
+# Prints the targets that the selected tests of the preset $1 need. A preset may lack some of them.
+needed_targets() {
+    if needs_program && [[ $1 != @(tsan|fuzz) ]]; then  # No Python test runs on these presets.
+        echo oncegate
+        if [[ $label == @(|chaos) ]]; then echo oncegate_faulty; fi
+    fi
+    if ! selects_cpp; then return 0; fi
+    case $label in
+        postgres) echo store_tests ;;
+        fuzz) echo tests/fuzz/all ;;
+        *) if [ -n "$label_folder" ]; then echo "${label}_tests"; else echo all; fi ;;
+    esac
+}
+
+# Builds what the selected tests need from the preset $1.
+build_selection() {
+    local targets
+    configure "$1"
+    mapfile -t targets < <(ninja -C "build/$1" -t targets all | cut -d: -f1 | grep -xFf <(needed_targets "$1"))
+    if [ ${#targets[@]} -gt 0 ]; then compile "$1" "${targets[@]}"; fi
 }
 
 # Prints the directory for temporary files. The tests create hundreds of databases, which is much faster in memory.
@@ -243,7 +221,7 @@ attempt() {
 # Runs the C++ tests of the preset $2 and names the report $1. The remaining arguments are passed to ctest.
 cpp_tests() {
     local no_tests=error
-    if [ -n "$keywords" ] && [ -z "$names" ]; then return 0; fi
+    selects_cpp || return 0
     if [ -n "$selection" ]; then no_tests=ignore; fi
     # Bash makes a background command ignore these signals.
     attempt "$1" env --default-signal=INT,QUIT ctest --test-dir "build/$2" --output-on-failure --no-tests="$no_tests" \
@@ -256,10 +234,12 @@ run_pytest() { "$python" -B -m pytest "$@" || { [ $? = 5 ] && [ -n "$selection" 
 # Runs the Python tests that match the marker expression $3 on the program of the preset $2, and names the report $1.
 # $4 is the file or folder to search.
 python_tests() {
-    if [ -n "$names" ] && [ -z "$keywords" ]; then return 0; fi
+    selects_python || return 0
+    if [[ -n ${4-} && -n $label_folder && $4/ != "$label_folder"/* ]]; then return 0; fi
     say "Running $1"
-    ONCEGATE_BIN=$PWD/build/$2/src/oncegate attempt "$1" run_pytest "${4-tests}" -n "$jobs" --max-worker-restart=0 \
-        -m "($3) and not manual${label:+ and $label}" -k "$keywords" --junitxml="$reports/$1.xml"
+    ONCEGATE_BIN=$PWD/build/$2/src/oncegate attempt "$1" run_pytest "${4-${label_folder:-tests}}" -n "$jobs" \
+        --max-worker-restart=0 -m "($3) and not manual${label:+ and $label}" -k "$keywords" \
+        --junitxml="$reports/$1.xml"
 }
 
 # Runs the tests with the marker `protocols` on the program of the preset $1.
@@ -272,10 +252,10 @@ protocol_tests() {
 
 # The system tests need only the program, so their results appear before the C++ tests are compiled.
 default_tests() {
-    build release oncegate
+    if needs_program; then build release oncegate; fi
     python_tests default-python release default
-    if [ -n "$keywords" ] && [ -z "$names" ]; then return 0; fi
-    build release all
+    selects_cpp || return 0
+    build_selection release
     cpp_tests default-c++ release
 }
 
@@ -312,10 +292,11 @@ asan_tests() {
 run_step() {
     # An early build is repeated here, because it can fail while apt replaces a library. Ninja keeps the finished work.
     case $1 in
-        ci | long | receipts | serial | protocols | postgres18) build release all ;;
+        ci | long | receipts | serial | protocols | postgres18) build_selection release ;;
         fresh-seeds) build release simulation_tests ;;
         citus-verified) build release store_tests ;;
-        asan | asan-system | tsan | fuzz) build "${1%-system}" all ;;
+        asan | asan-system | tsan | fuzz) build_selection "${1%-system}" ;;
+        optimized) needs_program || return 0 ;;
         debug | analysis | coverage-*) if [ -n "$selection" ]; then return 0; fi ;;
     esac
     case $1 in
@@ -354,7 +335,11 @@ run_step() {
 }
 
 trap clean_up EXIT
-if may_install; then install_dependencies; fi
+if may_install; then
+    install_test_build_packages
+    if [ "${steps[0]}" = ci ] && [ -z "$install_only" ]; then start_early ci build_selection release; fi
+    install_test_packages "$tier"
+fi
 if [ -n "$install_only" ]; then exit 0; fi
 if [ "$tier" = full ]; then export PATH=$PATH:$PWD/build/tools/bin; fi
 
