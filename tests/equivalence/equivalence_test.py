@@ -12,8 +12,10 @@ pytestmark = pytest.mark.full
 
 def changed_program(text, directory):
     """Returns the path of a copy of the program in which the second byte of `text` is z."""
-    content, changed = pathlib.Path(binary()).read_bytes(), directory / "oncegate"
+    content, changed = pathlib.Path(binary()).read_bytes(), directory / "src/oncegate"
     assert text in content, "the program no longer contains this string"
+    changed.parent.mkdir()
+    (directory / "lib").symlink_to(pathlib.Path(binary()).resolve().parents[1] / "lib")  # The program's C++ runtime.
     changed.write_bytes(content.replace(text, text[:1] + b"z" + text[2:]))
     changed.chmod(0o755)
     return changed
