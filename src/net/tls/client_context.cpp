@@ -88,9 +88,13 @@ std::string_view alpn_offer(base::Protocol protocol) {
 /// Sets the name that certificate verification checks. A host name is also sent in the SNI extension.
 bool set_server_name(SSL* ssl, const std::string& name) {
     if (name.empty()) return false;  // OpenSSL would skip the name check.
-    if (is_ip_literal(name)) return X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(ssl), name.c_str()) == 1;
-    SSL_set_hostflags(ssl, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
-    return SSL_set1_host(ssl, name.c_str()) == 1 && SSL_set_tlsext_host_name(ssl, name.c_str()) == 1;
+    auto* expected = SSL_get0_param(ssl);
+    const bool is_address = X509_VERIFY_PARAM_set1_ip_asc(expected, name.c_str()) == 1;
+    if (is_ip_literal(name)) return is_address;
+    X509_VERIFY_PARAM_set_hostflags(expected, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
+    // OpenSSL accepts more spellings of an address than is_ip_literal(), such as those with leading zeros.
+    if (!is_address && X509_VERIFY_PARAM_set1_host(expected, name.c_str(), 0) != 1) return false;
+    return SSL_set_tlsext_host_name(ssl, name.c_str()) == 1;
 }
 
 Result<void, Error> configure_verification(SSL_CTX* context, const TlsClientOptions& options) {
