@@ -31,9 +31,6 @@ RECORDS = """SELECT trace_id, hex(id) AS id, route, state, attempt, fingerprint,
     summary, ttl_ms, tombstone_ms, cause, cause_status, head, body FROM records LEFT JOIN responses USING (number)
     WHERE trace_id LIKE ? ORDER BY trace_id, id"""
 IDENTIFYING_COLUMNS = ("id", "fingerprint", "binding", "operation_id")
-# A release can append these entries to a stored value, because earlier releases skip them.
-APPENDED_ENTRIES = {"binding": b"\0\0", "summary": b"_key\0"}
-SPARE_FLAGS = 0x04  # The flags of a supplement that the previous release ignores.
 ROUTES = "SELECT id, settings FROM routes ORDER BY id"
 VARYING_LOG_FIELDS = ("time", "duration_ms", "upstream_ms", "store_ms", "bytes_in", "bytes_out")
 DATE = re.compile(rb"\w{3}, \d\d \w{3} \d{4} \d\d:\d\d:\d\d GMT|\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ")
@@ -67,28 +64,12 @@ def trace_id_of(request):
     return field(request, b"traceparent").split(b"-")[1].decode()
 
 
-def without_spare_flags(binding):
-    """Clears SPARE_FLAGS in the entry that starts the supplement. See core/credentials/binding."""
-    at = 1 + (8 if binding[0] & 0x10 else 0) + (16 if binding[0] & 0x20 else 0) if binding else 0
-    while at < len(binding) and binding[at:at + 2] != b"\0\0":
-        at += 2 + binding[at + 1] + 16
-    if at >= len(binding):
-        return binding
-    return binding[:at + 2] + bytes([binding[at + 2] & ~SPARE_FLAGS]) + binding[at + 3:]
-
-
 def split_binding(record):
     """Moves the binding of a record from the end of its fingerprint to a column of its own. See store/record_codec."""
     stored = record["fingerprint"]
     parts_at = 5 + int.from_bytes(stored[1:5], "big") + 32
     binding_at = parts_at + 4 + 8 * int.from_bytes(stored[parts_at:parts_at + 4], "big")
-    return {**record, "fingerprint": stored[:binding_at], "binding": without_spare_flags(stored[binding_at + 4:])}
-
-
-def without_appended(old, new):
-    """Returns the record `new` without the APPENDED_ENTRIES that follow a value of the record `old`."""
-    return {**new, **{name: old[name] for name, start in APPENDED_ENTRIES.items()
-                      if name in old and new.get(name, b"").startswith(old[name] + start)}}
+    return {**record, "fingerprint": stored[:binding_at], "binding": stored[binding_at + 4:]}
 
 
 class Client:
@@ -267,7 +248,7 @@ class Comparison:
         if responses[0] == responses[1] and len(old) == len(new):
             return False
         if old and new:
-            records = old[0], without_appended(old[0], new[0])
+            records = old[0], new[0]
             # One program may have chosen a route without receipts, whose records have no operation ID.
             names = [name for name in IDENTIFYING_COLUMNS if all(each[name] for each in records)]
             expect_equal("row of records", *({name: each[name] for name in names} for each in records), request)
@@ -285,7 +266,7 @@ class Comparison:
     def _compare_stores(self, proxies, requests):
         for table, read in (("records", Proxy.records), ("routes", lambda proxy: proxy.rows(ROUTES))):
             for old, new in itertools.zip_longest(*map(read, proxies), fillvalue={}):
-                expect_equal(f"row of {table}", old, without_appended(old, new), requests.get(old.get("trace_id")))
+                expect_equal(f"row of {table}", old, new, requests.get(old.get("trace_id")))
                 self.counts[f"stored: {table}{' with an operation ID' if old.get('operation_id') else ''}"] += 1
 
     def _compare_logs(self, proxies, requests, exempt):

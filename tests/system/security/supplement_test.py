@@ -22,7 +22,7 @@ INCIDENTAL = ("Cf-IPCity", "CloudFront-Viewer-Country", "X-Akamai-Edgescape", "F
               "X-CloudTasks-TaskRetryCount", "X-Gitlab-Webhook-UUID", "x-fapi-interaction-id")
 ANALYTICS = ("ph_phc_a_posthog", "mp_a_mixpanel", "AMP_0123abcdef", "__hssc", "__kla_id", "s_sq", "OptanonConsent",
              "datadome", "cf_clearance")
-# Version 1.5.0 does not know these names.
+# The names for which a record has the flag `has_added_names`.
 ADDED_PREVIEWS = (("Precognition", "true"), ("X-Up-Validate", "email"))
 ADDED_CERTIFICATES = ("X-Amzn-Mtls-Clientcert", "X-ARR-ClientCert", "X-SSL-Client-S-DN")
 ADDED_VARYING = (("X-Azure-JA4-Fingerprint", ""), ("X-Nf-Client-Connection-Ip", ""),
@@ -249,23 +249,12 @@ class TwoVersions(OnPostgres, SystemCase):
         fields = [*incidental("1"), *PREVIEWS, ("Signature", "a"), ("X-Uid", "a"), ("Cookie", "_shop=a")]
         for number, (writer, reader) in enumerate(((previous, current), (current, previous))):
             for index, request in enumerate(([], fields, TOKEN + fields, fields + many, added_names("a"),
-                                             TOKEN + added_names("a"))):
+                                             TOKEN + added_names("a"), added_names("a") + many)):
                 for key in (random_key(), f"order-{number}-{index}"):
                     first, retry = (proxy.post(key, fields=request) for proxy in (writer, reader))
                     self.assert_replay_of(first, retry)
                     self.assertEqual(retry.trailers, first.trailers)
-        self.assertEqual(upstream.hits(), 24)
-
-    def test_previous_release_does_not_execute_a_record_with_added_names_and_too_many_values(self):
-        """With more than 64 unknown headers, version 1.5 can refuse this retry, but must not execute it."""
-        upstream = self.upstream()
-        config = self.config(upstream, DEFAULT_SCOPE)
-        proxies, key = [self.proxy(config), self.proxy(config, program=PREVIOUS)], random_key()
-        fields = [("X-Azure-JA4-Fingerprint", "a"), *((f"X-{number}", "a") for number in range(70))]
-        first, from_previous, retry = (proxy.post(key, fields=fields) for proxy in (*proxies, proxies[0]))
-        self.assertIn(from_previous.status, (first.status, 409))
-        self.assert_replay_of(first, retry)
-        self.assertEqual(upstream.hits(), 1)
+        self.assertEqual(upstream.hits(), 28)
 
     def test_added_names_do_not_change_how_a_record_of_the_previous_release_is_compared(self):
         config = self.config(self.upstream(), DEFAULT_SCOPE)
