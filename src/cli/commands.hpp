@@ -70,10 +70,12 @@ struct HealthOptions {
 /// Returns 0 if the instance is healthy and 1 otherwise. Container health checks support no other exit code.
 int run_health(const HealthOptions& options);
 
-// proxy_command.cpp
+// proxy/command.cpp
 
 /// Adds `oncegate proxy`. `exit_code` is set as by run_server().
 void add_proxy_command(CLI::App& program, int& exit_code);
+
+// proxy/document.cpp
 
 /// Returns a configuration with the store that `oncegate proxy` would use with these values of --store and --name, and
 /// with its environment variables. Prints an error and returns nullopt if they are invalid or name no store.

@@ -25,6 +25,14 @@ constexpr std::size_t name_hash_digits = 16;
 
 bool is_name_character(char c) { return (c >= 'a' && c <= 'z') || base::is_digit(c) || c == '-'; }
 
+std::filesystem::path state_directory() {
+    for (const auto& [variable, rest] : {std::pair{"XDG_STATE_HOME", "oncegate"}, {"HOME", ".local/state/oncegate"}}) {
+        const char* value = std::getenv(variable);
+        if (value != nullptr && *value == '/') return std::filesystem::path(value) / rest;
+    }
+    return {};
+}
+
 }  // namespace
 
 std::optional<std::string> schema_of_name(std::string_view name) {
@@ -52,12 +60,13 @@ bool is_default_name(std::string_view name) {
     return hyphen != name.npos && name[hyphen] == '-' && name.size() - hyphen - 1 == name_hash_digits;
 }
 
-std::filesystem::path state_directory() {
-    for (const auto& [variable, rest] : {std::pair{"XDG_STATE_HOME", "oncegate"}, {"HOME", ".local/state/oncegate"}}) {
-        const char* value = std::getenv(variable);
-        if (value != nullptr && *value == '/') return std::filesystem::path(value) / rest;
-    }
-    return {};
+std::optional<SqliteFile> default_sqlite_file(const std::optional<std::string>& name, const base::Endpoint& server) {
+    // The container image sets this variable, so that its store does not depend on --to.
+    const char* fixed = std::getenv("ONCEGATE_DB");
+    if (!name && fixed != nullptr && *fixed != '\0') return SqliteFile{fixed};
+    const auto directory = state_directory();
+    if (directory.empty()) return std::nullopt;
+    return SqliteFile{directory / (name.value_or(default_name(server)) + ".db"), true};
 }
 
 Result<void, Error> create_private_directory(const std::filesystem::path& directory, std::string_view remedy) {
