@@ -2,14 +2,13 @@
 // Keeps the claims of verified JWTs, because a client sends one token with many requests, and checking its signature
 // can cost more than the rest of a request.
 
-#include <list>
-#include <map>
 #include <memory>
 #include <string_view>
 #include <vector>
 
 #include "base/crypto/hash.hpp"
 #include "base/jwt/verifier.hpp"
+#include "base/lru_cache.hpp"
 
 namespace oncegate::base {
 
@@ -42,18 +41,12 @@ class TokenCache {
 
  private:
     struct Entry {
-        Digest id;
         SharedClaims claims;
         TokenLifetime lifetime;
         std::vector<SharedTokenKeys::weak_type> key_sets;  ///< Weak, so that replaced keys are freed.
-        std::size_t bytes;
     };
 
-    void erase(Digest id);
-
-    std::list<Entry> entries_;  ///< The most recently used entry is first.
-    std::map<Digest, std::list<Entry>::iterator> index_;
-    std::size_t bytes_ = 0;
+    LruCache<Digest, Entry> entries_;
 };
 
 }  // namespace oncegate::base

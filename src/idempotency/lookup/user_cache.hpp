@@ -2,9 +2,9 @@
 // Keeps the results of recent identity lookups, which only first requests may use.
 
 #include <mutex>
-#include <unordered_map>
 
 #include "base/clock.hpp"
+#include "base/lru_cache.hpp"
 #include "core/credentials/identity_lookup.hpp"
 #include "core/record/record.hpp"
 
@@ -20,7 +20,7 @@ struct LookedUpUser {
 /// Keeps a user for a minute, and a failure for five seconds. Thread-safe.
 class UserCache {
  public:
-    /// The oldest half of the entries is dropped at this size, which is about 6 MB.
+    /// The oldest entry is dropped at this size, which is about 7 MB.
     static constexpr std::size_t max_entries = 50'000;
 
     std::optional<LookedUpUser> find(const base::Digest& key, base::SteadyClock::time_point now) const;
@@ -29,13 +29,12 @@ class UserCache {
 
  private:
     struct Entry {
-        LookedUpUser value;
+        LookedUpUser user;
         base::SteadyClock::time_point expires;
     };
-    using Entries = std::unordered_map<base::Digest, Entry, core::RecordIdHash>;
 
     mutable std::mutex mutex_;
-    Entries newer_, older_;
+    base::LruCache<base::Digest, Entry, core::RecordIdHash> entries_;
 };
 
 }  // namespace oncegate::idempotency

@@ -11,9 +11,9 @@ constexpr std::size_t max_entry_bytes = 4096;
 
 std::optional<http::Fields> PreflightCache::find(const base::Digest& key, Clock::time_point now) {
     const std::lock_guard lock(mutex_);
-    const auto found = index_.find(key);
-    if (found == index_.end() || now >= found->second->expires) return std::nullopt;
-    return found->second->fields;
+    const auto* found = entries_.find(key);
+    if (found == nullptr || now >= found->value.expires) return std::nullopt;
+    return found->value.fields;
 }
 
 void PreflightCache::store(const base::Digest& key, const http::Fields& response, Clock::time_point now) {
@@ -23,19 +23,14 @@ void PreflightCache::store(const base::Digest& key, const http::Fields& response
           "Access-Control-Expose-Headers", "Access-Control-Allow-Headers"}) {
         if (const auto value = response.combined(name)) fields.add(name, *value);
     }
+    if (fields.text_bytes() > max_entry_bytes) return erase(key);
     const std::lock_guard lock(mutex_);
-    if (const auto node = index_.extract(key)) entries_.erase(node.mapped());
-    if (fields.text_bytes() > max_entry_bytes) return;
-    if (entries_.size() == max_entries) {
-        index_.erase(entries_.front().key);
-        entries_.pop_front();
-    }
-    index_.emplace(key, entries_.insert(entries_.end(), Entry{key, std::move(fields), now + preflight_lifetime}));
+    entries_.insert({key, {std::move(fields), now + preflight_lifetime}}, max_entries);
 }
 
 void PreflightCache::erase(const base::Digest& key) {
     const std::lock_guard lock(mutex_);
-    if (const auto node = index_.extract(key)) entries_.erase(node.mapped());
+    entries_.erase(key);
 }
 
 }  // namespace oncegate::proxy

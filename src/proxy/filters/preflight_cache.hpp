@@ -1,13 +1,12 @@
 #pragma once
 // Remembers how upstreams have responded to the CORS preflight requests of browsers.
 
-#include <list>
-#include <map>
 #include <mutex>
 #include <optional>
 
 #include "base/clock.hpp"
 #include "base/crypto/hash.hpp"
+#include "base/lru_cache.hpp"
 #include "http/message.hpp"
 
 namespace oncegate::proxy {
@@ -27,14 +26,12 @@ class PreflightCache {
 
  private:
     struct Entry {
-        base::Digest key;
         http::Fields fields;
         Clock::time_point expires;
     };
 
     std::mutex mutex_;
-    std::list<Entry> entries_;  ///< Oldest first.
-    std::map<base::Digest, std::list<Entry>::iterator> index_;
+    base::LruCache<base::Digest, Entry> entries_;
 };
 
 }  // namespace oncegate::proxy

@@ -1,6 +1,7 @@
 #include "store/cache/response_cache.hpp"
 
 #include <algorithm>
+#include <boost/container/small_vector.hpp>
 #include <utility>
 
 namespace oncegate::store {
@@ -17,6 +18,9 @@ constexpr int evictions_per_lock = 256;
 constexpr std::size_t allocation_bytes = 16;
 /// The size of the control block that make_shared allocates.
 constexpr std::size_t control_bytes = 16;
+
+/// Declared before a lock, so that the records that leave the cache are freed after the lock is released.
+using RemovedRecords = boost::container::small_vector<std::shared_ptr<const Record>, 4>;
 
 std::size_t shard_count(std::size_t bytes) { return std::clamp<std::size_t>(bytes / min_shard_bytes, 1, max_shards); }
 
@@ -40,14 +44,13 @@ bool is_cacheable(const Record& record) {
 
 std::size_t cache_entry_size(const Record& record) {
     constexpr std::size_t pointer = sizeof(void*);
-    constexpr std::size_t list_node_bytes = sizeof(ResponseCache::Entry) + 2 * pointer + allocation_bytes;
-    constexpr std::size_t map_node_bytes =
-        sizeof(RecordId) + sizeof(ResponseCache::Entries::iterator) + pointer + allocation_bytes + 2 * pointer;
+    // A node has two links for each of its indexes, and the hash table has up to two buckets for each node.
+    constexpr std::size_t node_bytes = sizeof(ResponseCache::Entries::Entry) + 6 * pointer + allocation_bytes;
     const auto& fingerprint = record.fingerprint;
-    return list_node_bytes + map_node_bytes + sizeof record + control_bytes + allocation_bytes +
-           text_bytes(record.route) + text_bytes(record.cause.note) + text_bytes(fingerprint.spec) +
-           text_bytes(fingerprint.credentials) + fingerprint.parts.capacity() * sizeof(std::uint64_t) +
-           allocation_bytes + (record.response ? cached_size(*record.response) : 0);
+    return node_bytes + sizeof record + control_bytes + allocation_bytes + text_bytes(record.route) +
+           text_bytes(record.cause.note) + text_bytes(fingerprint.spec) + text_bytes(fingerprint.credentials) +
+           fingerprint.parts.capacity() * sizeof(std::uint64_t) + allocation_bytes +
+           (record.response ? cached_size(*record.response) : 0);
 }
 
 ResponseCache::ResponseCache(const Bounds& bounds)
@@ -57,23 +60,22 @@ ResponseCache::ResponseCache(const Bounds& bounds)
       shard_bytes_(bounds.bytes / shards_.size()) {}
 
 std::shared_ptr<const Record> ResponseCache::find(const RecordId& id, Instant now) {
-    Entries removed;  // destroyed after the lock is released
+    std::shared_ptr<const Record> removed;  // It is freed after the lock is released.
     auto& shard = shard_for(id);
     const std::lock_guard lock(shard.mutex);
-    const auto found = shard.by_id.find(id);
-    if (found == shard.by_id.end()) {
+    const auto* entry = shard.entries.find(id);
+    if (entry == nullptr) {
         ++shard.counts.misses;
         return nullptr;
     }
-    const auto entry = found->second;
-    if (now >= entry->deadline) {
+    if (now >= entry->value.deadline) {
         ++shard.counts.stale;
-        remove_entry(shard, entry, removed);
+        removed = shard.entries.remove(*entry).record;
         return nullptr;
     }
     ++shard.counts.hits;
-    if (entry != shard.entries.begin()) shard.entries.splice(shard.entries.begin(), shard.entries, entry);
-    return entry->record;
+    shard.entries.touch(*entry);
+    return entry->value.record;
 }
 
 void ResponseCache::insert(std::shared_ptr<const Record> record, Instant started, Instant now) {
@@ -84,25 +86,20 @@ void ResponseCache::insert(std::shared_ptr<const Record> record, Instant started
     const auto capacity = shard_bytes_.load(std::memory_order_relaxed);
     if (deadline <= now || bytes > capacity / 4) return;
     const auto id = record->id;
-    Entries node;
-    node.push_back(Entry{std::move(record), deadline, bytes});
-    Entries removed;
+    RemovedRecords removed;
     auto& shard = shard_for(id);
     const std::lock_guard lock(shard.mutex);
     if (started < shard.not_before) return;
     // After the capacity has fallen, resize() removes the excess, so that no request pays for it.
-    const auto target = std::max(capacity, shard.counts.bytes);
-    if (const auto found = shard.by_id.find(id); found != shard.by_id.end()) {
-        if (deadline <= found->second->deadline) return;  // The cached entry is at least as recent.
-        remove_entry(shard, found->second, removed);
+    const auto target = std::max(capacity, shard.entries.weight());
+    if (const auto* entry = shard.entries.find(id)) {
+        if (deadline <= entry->value.deadline) return;  // The cached entry is at least as recent.
+        removed.push_back(shard.entries.remove(*entry).record);
     }
-    shard.by_id.emplace(id, node.begin());
-    shard.entries.splice(shard.entries.begin(), node);
-    shard.counts.bytes += bytes;
-    while (shard.counts.bytes > target) {
+    shard.entries.insert({id, {std::move(record), deadline}, bytes}, target, [&](Cached&& evicted) {
         ++shard.counts.evictions;
-        remove_entry(shard, std::prev(shard.entries.end()), removed);
-    }
+        removed.push_back(std::move(evicted.record));
+    });
 }
 
 bool ResponseCache::resize(std::uint64_t bytes) {
@@ -110,45 +107,37 @@ bool ResponseCache::resize(std::uint64_t bytes) {
     shard_bytes_.store(capacity, std::memory_order_relaxed);
     bool fits = true;
     for (auto& shard : shards_) {
-        Entries removed;
+        RemovedRecords removed;
         const std::lock_guard lock(shard.mutex);
-        for (int count = 0; count < evictions_per_lock && shard.counts.bytes > capacity; ++count) {
+        for (int count = 0; count < evictions_per_lock && shard.entries.weight() > capacity; ++count) {
             ++shard.counts.evictions;
-            remove_entry(shard, std::prev(shard.entries.end()), removed);
+            removed.push_back(shard.entries.evict().record);
         }
-        fits = fits && shard.counts.bytes <= capacity;
+        fits = fits && shard.entries.weight() <= capacity;
     }
     return fits;
 }
 
 void ResponseCache::invalidate(const RecordId& id, Instant now) {
-    Entries removed;
+    RemovedRecords removed;
     auto& shard = shard_for(id);
     const std::lock_guard lock(shard.mutex);
     shard.not_before = std::max(shard.not_before, now);
-    if (const auto found = shard.by_id.find(id); found != shard.by_id.end())
-        remove_entry(shard, found->second, removed);
+    if (const auto* entry = shard.entries.find(id)) removed.push_back(shard.entries.remove(*entry).record);
 }
 
 ResponseCache::Counts ResponseCache::counts() const {
     Counts total;
     for (const auto& shard : shards_) {
         const std::lock_guard lock(shard.mutex);
-        total.bytes += shard.counts.bytes;
-        total.records += shard.by_id.size();
+        total.bytes += shard.entries.weight();
+        total.records += shard.entries.size();
         total.hits += shard.counts.hits;
         total.misses += shard.counts.misses;
         total.stale += shard.counts.stale;
         total.evictions += shard.counts.evictions;
     }
     return total;
-}
-
-/// Moves `entry` from the shard to `out`. The caller must hold the shard's mutex.
-void ResponseCache::remove_entry(Shard& shard, Entries::iterator entry, Entries& out) {
-    shard.counts.bytes -= entry->bytes;
-    shard.by_id.erase(entry->record->id);
-    out.splice(out.begin(), shard.entries, entry);
 }
 
 }  // namespace oncegate::store

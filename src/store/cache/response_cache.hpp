@@ -9,13 +9,12 @@
 #include <atomic>
 #include <cstddef>
 #include <cstdint>
-#include <list>
 #include <memory>
 #include <mutex>
-#include <unordered_map>
 #include <vector>
 
 #include "base/clock.hpp"
+#include "base/lru_cache.hpp"
 #include "store/operation.hpp"
 
 namespace oncegate::store {
@@ -61,25 +60,22 @@ class ResponseCache {
     Counts counts() const;
 
  private:
-    struct Entry {
+    struct Cached {
         std::shared_ptr<const Record> record;
         Instant deadline;
-        std::size_t bytes;
     };
-    using Entries = std::list<Entry>;
+    using Entries = base::LruCache<RecordId, Cached, core::RecordIdHash>;
 
     struct alignas(64) Shard {
         mutable std::mutex mutex;
-        Entries entries;  ///< Most recently used first.
-        std::unordered_map<RecordId, Entries::iterator, core::RecordIdHash> by_id;
+        Entries entries;                      ///< The weight of an entry is its cache_entry_size().
         Instant not_before = Instant::min();  ///< The last deletion; an earlier read may have found that record.
-        Counts counts;
+        Counts counts;                        ///< Without `bytes` and `records`, which `entries` has.
     };
 
     friend std::size_t cache_entry_size(const Record& record);
 
     Shard& shard_for(const RecordId& id) { return shards_[id[31] % shards_.size()]; }
-    static void remove_entry(Shard& shard, Entries::iterator entry, Entries& out);
 
     const milliseconds max_age_;
     std::vector<Shard> shards_;
