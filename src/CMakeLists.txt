@@ -1,6 +1,9 @@
 # Each folder is one static library. The LINK arguments below define the allowed dependencies, and tests/tidy checks
 # that the includes follow the same rules.
 
+# base::fatal_error() prints the name of a source file, which must not depend on the place of the checkout.
+target_compile_options(oncegate_options INTERFACE "-fmacro-prefix-map=${PROJECT_SOURCE_DIR}/=")
+
 # Asio is compiled once instead of in every file that includes it.
 add_library(oncegate_boost STATIC boost_impl.cpp)
 target_link_libraries(oncegate_boost PUBLIC oncegate_options Boost::headers Threads::Threads OpenSSL::SSL fmt::fmt)

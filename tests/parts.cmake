@@ -1,5 +1,5 @@
-# The C++ test programs, one for each folder of src. store_tests needs PostgreSQL. Each test file has its own namespace,
-# because a unity build compiles several files together.
+# The C++ test programs. Each has the tests in one folder of tests, and links only the layers that they need. store_tests
+# needs PostgreSQL. Each test file has its own namespace, because a unity build compiles several files together.
 find_package(Catch2 QUIET)
 if(NOT Catch2_FOUND)
   message(FATAL_ERROR "The tests need Catch2. Run tests/run.sh --install-only, or pass -DBUILD_TESTING=OFF.")
@@ -55,11 +55,12 @@ if(NOT ONCEGATE_SANITIZE MATCHES "thread")
   oncegate_test(base oncegate_base)
   oncegate_test(http oncegate_http)
   oncegate_test(core oncegate_core)
-  oncegate_test(config oncegate_cli)
-  oncegate_test(routing oncegate_cli)
+  oncegate_test(config oncegate_routing)
+  oncegate_test(routing oncegate_routing)
   oncegate_test(observe oncegate_observe)
   oncegate_test(codec net_support)
   oncegate_test(admin oncegate_admin store_support)
+  oncegate_test(cli oncegate_cli)
   include(simulation/simulation.cmake)
 endif()
 oncegate_test(async oncegate_async)

@@ -47,7 +47,7 @@ Result<telemetry::RequestFilter, Response> read_request_filter(const http::Reque
             filter.min_status = *status;
             filter.max_status = *status + (is_class ? 99 : 0);
         } else if (name == "outcome") {
-            const auto& names = telemetry::outcome_names;
+            const auto& names = base::enum_names<telemetry::Outcome>;
             const auto index = std::ranges::find(names, std::string_view(value)) - names.begin();
             if (index == std::ssize(names))
                 return problem(400, "The outcome must be one of those in the access log, such as \"rejected\".");
@@ -84,7 +84,7 @@ json::array events_json(const std::vector<telemetry::RecentRequest>& requests) {
                                       {"method", event.method},
                                       {"path", as_utf8(event.path)},
                                       {"duration_ms", std::chrono::duration<double>(event.duration) / 1ms},
-                                      {"outcome", telemetry::name_of(event.outcome)},
+                                      {"outcome", base::name_of(event.outcome)},
                                       {"status", event.status},
                                       {"attempt", event.attempt},
                                       {"replayed", event.replayed}});

@@ -10,9 +10,9 @@
 #include "admin/endpoints.hpp"
 #include "admin/records/json.hpp"
 #include "base/clock.hpp"
+#include "base/enum_names.hpp"
 #include "base/system_resources.hpp"
 #include "base/text/time.hpp"
-#include "core/policy/enum_names.hpp"
 #include "observe/table.hpp"
 
 namespace oncegate::admin {
@@ -92,7 +92,7 @@ json::value latency_json(const TrafficSample::Buckets& buckets) {
 json::object outcomes_json(const auto& counts) {
     json::object out;
     for (std::size_t i = 0; i < counts.size(); ++i) {
-        if (const std::uint64_t count = counts[i]; count > 0) out[telemetry::outcome_names[i]] = count;
+        if (const std::uint64_t count = counts[i]; count > 0) out[base::enum_names<telemetry::Outcome>[i]] = count;
     }
     return out;
 }
@@ -124,7 +124,7 @@ json::array route_totals_json(const Metrics::View& view, const config::Config& c
         if (!exists && sum_of(totals.outcomes) == 0) continue;
         const auto mode = exists && configured->policy ? configured->policy->mode : core::Mode::off;
         routes.push_back(json::object{{"name", name},
-                                      {"mode", core::to_string(mode)},
+                                      {"mode", base::name_of(mode)},
                                       {"configured", exists},
                                       {"outcomes", outcomes_json(totals.outcomes)},
                                       {"server_errors", outcomes_json(route.server_errors.values)},
@@ -256,7 +256,7 @@ Task<Response> show_overview(const Request& request) {
     auto body = overview_json(request.services, stride);
     const auto& [token_name, role] = request.sender;
     body["operator"] = json::object{{"token", token_name.empty() ? json::value() : json::value(token_name)},
-                                    {"role", role_name(role)}};
+                                    {"role", base::name_of(role)}};
     co_return json_response(body);
 }
 

@@ -18,8 +18,8 @@ struct TrafficSample {
     /// The counts of a telemetry::DurationHistogram.
     using Buckets = std::array<std::uint64_t, telemetry::DurationHistogram::bounds.size() + 1>;
     std::int64_t unix_ms = 0;
-    std::array<std::uint64_t, telemetry::outcome_names.size()> outcomes{};
-    std::array<std::uint64_t, telemetry::outcome_names.size()> server_errors{};
+    std::array<std::uint64_t, base::enum_names<telemetry::Outcome>.size()> outcomes{};
+    std::array<std::uint64_t, base::enum_names<telemetry::Outcome>.size()> server_errors{};
     Buckets requests{};
     Buckets claims{};
     Buckets keyed_store{};

@@ -5,8 +5,8 @@
 #include <algorithm>
 #include <boost/json/serialize.hpp>
 
+#include "base/enum_names.hpp"
 #include "config/format.hpp"
-#include "core/policy/enum_names.hpp"
 #include "core/policy/problem.hpp"
 #include "idempotency/identity.hpp"
 
@@ -35,7 +35,7 @@ json::value text_or_null(const std::string& text) { return text.empty() ? json::
 json::object key_json(const core::KeyRule& rule) {
     json::object out{{"from", to_json_array(rule.from, part_names<core::KeyLocation>)},
                      {"required", rule.required},
-                     {"syntax", to_string(rule.syntax)},
+                     {"syntax", base::name_of(rule.syntax)},
                      {"min_length", 1},
                      {"max_length", rule.max_length},
                      {"pattern", text_or_null(rule.pattern_text)},
@@ -47,7 +47,7 @@ json::object key_json(const core::KeyRule& rule) {
 json::value fingerprint_json(const core::FingerprintRule& rule) {
     if (rule.off) return nullptr;
     return json::object{{"include", part_names(rule.include)},
-                        {"body", to_string(rule.body)},
+                        {"body", base::name_of(rule.body)},
                         {"ignore", to_json_array(rule.ignore, std::identity())},
                         {"mismatch_status", rule.mismatch_status}};
 }
@@ -63,7 +63,7 @@ json::object route_policy_json(const config::Route& route, std::uint64_t body_li
     const bool is_async = policy.delivery == core::Delivery::async;
     const auto& custom_page = policy.documentation;
     return {{"route", route.name},
-            {"mode", to_string(policy.mode)},
+            {"mode", base::name_of(policy.mode)},
             {"host", text_or_null(route.match.host)},
             {"path", route.match.path ? route.match.path->text() : "/**"},
             // The values can be secrets, such as one that a CDN adds to each request.
@@ -75,11 +75,11 @@ json::object route_policy_json(const config::Route& route, std::uint64_t body_li
             {"scope", part_names(policy.scope)},
             {"fingerprint", fingerprint_json(policy.fingerprint)},
             {"in_flight",
-             {{"action", to_string(policy.in_flight.action)},
+             {{"action", base::name_of(policy.in_flight.action)},
               {"wait_ms", policy.in_flight.wait.count()},
               {"retry_after_ms", core::InFlightRule::retry_after.count()}}},
-            {"unknown_outcome", to_string(policy.unknown_outcome)},
-            {"delivery", to_string(policy.delivery)},
+            {"unknown_outcome", base::name_of(policy.unknown_outcome)},
+            {"delivery", base::name_of(policy.delivery)},
             {"accepted_status", is_async ? json::value(policy.accepted.status) : json::value()},
             {"background_retry", policy.unknown_outcome == core::UnknownOutcomeRule::retry && policy.stores_requests()},
             {"request_body_limit", is_async ? std::min(body_limit, idempotency::max_stored_request_bytes) : body_limit},
@@ -90,13 +90,13 @@ json::object route_policy_json(const config::Route& route, std::uint64_t body_li
               {"body_limit", policy.record.body_limit},
               {"respect_no_store", policy.record.respect_no_store}}},
             {"replay",
-             {{"mode", to_string(policy.replay.mode)},
+             {{"mode", base::name_of(policy.replay.mode)},
               {"marker", core::replay_marker},
-              {"date", to_string(policy.replay.date)}}},
+              {"date", base::name_of(policy.replay.date)}}},
             {"ttl_ms", policy.ttl.count()},
-            {"after_ttl", to_string(policy.after_ttl)},
+            {"after_ttl", base::name_of(policy.after_ttl)},
             {"tombstone_ms", policy.tombstone.count()},
-            {"store_down", to_string(policy.store_down)},
+            {"store_down", base::name_of(policy.store_down)},
             {"status_endpoint", false},
             {"errors", errors_json(policy.errors)}};
 }

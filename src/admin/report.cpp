@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <boost/json/array.hpp>
+#include <ranges>
 
 #include "admin/endpoints.hpp"
 #include "admin/overview.hpp"
@@ -18,7 +19,8 @@ namespace {
 
 json::object write_counts_json(const observe::Counts& counts) {
     json::object causes;
-    for (std::size_t i = 0; i < counts.causes.size(); ++i) causes[observe::cause_names[i]] = counts.causes[i];
+    for (std::size_t i = 0; i < counts.causes.size(); ++i)
+        causes[base::enum_names<observe::Cause>[i]] = counts.causes[i];
     return {{"writes", counts.writes},   {"keyed", counts.keyed},         {"repeats", counts.repeats},
             {"new_key", counts.new_key}, {"no_caller", counts.no_caller}, {"causes", std::move(causes)}};
 }
@@ -61,8 +63,7 @@ json::object report_json(const Services& services) {
     const auto config = services.status.config();
     const auto now_ms = observe::steady_ms();
     const auto epoch_ms = base::unix_time_ms() - now_ms;
-    std::vector<observe::EndpointCounts> sorted;
-    for (const auto& set : figures.endpoints) sorted.insert(sorted.end(), set.begin(), set.end());
+    auto sorted = figures.endpoints | std::views::join | std::ranges::to<std::vector>();
     std::ranges::sort(sorted, std::greater(),
                       [](const auto& each) { return std::pair(each.counts.repeats, each.counts.writes); });
     json::array endpoints, history, examples, intervals;
@@ -79,7 +80,7 @@ json::object report_json(const Services& services) {
     for (const auto& write : figures.examples) {
         examples.push_back(json::object{{"time", base::format_time(epoch_ms + write.start_ms)},
                                         {"endpoint", write.endpoint},
-                                        {"cause", observe::cause_names[static_cast<std::size_t>(*write.cause)]},
+                                        {"cause", base::name_of(*write.cause)},
                                         {"gap_ms", write.gap_ms ? json::value(*write.gap_ms) : json::value()},
                                         {"user_agent", write.user_agent},
                                         {"request_id", write.request_id}});

@@ -55,7 +55,7 @@ void log_refusal(const Services& services, const http::RequestHead& head, int st
     const auto config = services.status.config();
     if (const auto* token = find_token(head, config->admin)) {
         services.log.warn_throttled("admin", fmt::format("refused a request with the token '{}' (role {}) from {}",
-                                                         token->name, role_name(token->role), peer));
+                                                         token->name, base::name_of(token->role), peer));
     } else if (user != PeerUser::privileged) {
         services.log.warn_throttled("admin", "refused a request of another or unknown user; see admin.token_file");
     }

@@ -26,15 +26,13 @@ namespace json = boost::json;
 
 constexpr std::chrono::minutes default_duration{10};
 constexpr std::chrono::hours max_duration{24};
-using telemetry::level_names;
 
 telemetry::LogOverride read_log_override(JsonBody& body, const config::Config& config) {
     constexpr auto any_length = std::string::npos;
     telemetry::LogOverride setting{std::nullopt, "", base::SteadyClock::now() + default_duration};
     if (body.take("level") != nullptr) {
-        const auto* const found = std::ranges::find(level_names, body.text("level", any_length));
-        if (found == level_names.end()) body.add_error("\"level\" must be debug, info, warning or error.");
-        setting.level = static_cast<config::Log::Level>(found - level_names.begin());
+        setting.level = base::parse_enum<config::Log::Level>(body.text("level", any_length));
+        if (!setting.level) body.add_error("\"level\" must be debug, info, warning or error.");
     }
     if (body.take("route") != nullptr) {
         setting.route = body.text("route", any_length);
@@ -98,8 +96,8 @@ Task<Response> show_reload(const Request& request) {
 
 Task<Response> show_log(const Request& request) {
     const auto current = request.services.log.current_override();
-    const auto level = static_cast<std::size_t>(current.level.value_or(request.services.status.config()->log.level));
-    json::object body{{"level", level_names[level]}, {"route", nullptr}, {"duration", nullptr}};
+    const auto level = current.level.value_or(request.services.status.config()->log.level);
+    json::object body{{"level", base::name_of(level)}, {"route", nullptr}, {"duration", nullptr}};
     if (!current.route.empty()) body["route"] = current.route;
     if (current.level || !current.route.empty()) {
         const auto remaining = std::chrono::ceil<std::chrono::seconds>(current.until - base::SteadyClock::now());

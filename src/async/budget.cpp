@@ -18,12 +18,6 @@ std::uint64_t excess_steps(std::uint64_t limit, std::uint64_t total) {
 
 }  // namespace
 
-std::string_view resource_name(Resource resource) {
-    constexpr std::array<std::string_view, all_resources.size()> names{"connections", "in_flight", "memory", "spool",
-                                                                       "storage"};
-    return names[static_cast<std::size_t>(resource)];
-}
-
 std::uint64_t allowance(std::uint64_t limit, std::uint64_t total) {
     if (total <= limit) return UINT64_MAX;
     return total - limit > limit / 4 ? 0 : limit / 2 >> excess_steps(limit, total);

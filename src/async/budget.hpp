@@ -14,15 +14,19 @@
 #include <string_view>
 #include <vector>
 
+#include "base/enum_names.hpp"
+
 namespace oncegate::async {
 
 /// Connections and requests are counted individually, and the others in bytes.
-enum class Resource : std::uint8_t { connections, requests, memory, files, storage };
+BOOST_DEFINE_FIXED_ENUM_CLASS(Resource, std::uint8_t, connections, requests, memory, files, storage);
 inline constexpr std::array all_resources{Resource::connections, Resource::requests, Resource::memory, Resource::files,
                                           Resource::storage};
 
-/// Returns the name of `resource` for metrics and logs.
-std::string_view resource_name(Resource resource);
+constexpr std::string_view spelling(Resource value, std::string_view identifier) {
+    if (value == Resource::requests) return "in_flight";
+    return value == Resource::files ? "spool" : identifier;
+}
 
 /// The result of Budget::client(). The default value stands for work that has no client.
 enum class ClientId : std::uint16_t {};

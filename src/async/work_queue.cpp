@@ -48,8 +48,7 @@ Task<bool> WorkQueue::run(std::function<void()> job, std::chrono::milliseconds t
 Task<void> run_on_new_thread(std::function<void()> job) {
     const Executor executor = co_await asio::this_coro::executor;
     WorkQueue queue(executor);
-    auto running = queue.run(job, std::chrono::milliseconds(0), ClientId());
-    const bool has_run = co_await std::move(running);
+    const bool has_run = co_await queue.run(job, std::chrono::milliseconds(0), ClientId());
     if (!has_run) job();
 }
 

@@ -4,8 +4,7 @@
 // keys are in use, whereas continuing with corrupt state could execute a request twice.
 
 #include <boost/system/result.hpp>
-#include <cstdio>
-#include <cstdlib>
+#include <source_location>
 #include <stdexcept>
 #include <string>
 
@@ -38,13 +37,13 @@ struct Error {
 
 namespace base {
 
-/// Prints `message` and aborts the process unless `condition` is true. Never use this function to validate input.
-inline void require(bool condition, const char* message) {
-    if (condition) return;
-    std::fputs("oncegate: internal error: ", stderr);
-    std::fputs(message, stderr);
-    std::fputc('\n', stderr);
-    std::abort();
+/// Prints `reason` and the caller's location to standard error, and aborts the process.
+[[noreturn]] void fatal_error(const char* reason, std::source_location location = std::source_location::current());
+
+/// Calls fatal_error() unless `condition` is true. Never use this function to validate input.
+inline void require(bool condition, const char* reason,
+                    std::source_location location = std::source_location::current()) {
+    if (!condition) fatal_error(reason, location);
 }
 
 }  // namespace base

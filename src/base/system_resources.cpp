@@ -31,7 +31,7 @@ struct CgroupDirectory {
 
 bool lists_controller(const std::string& list, const std::string& controller) {
     const auto enclosed = [](const std::string& text) { return std::string(",").append(text).append(","); };
-    return enclosed(list).find(enclosed(controller)) != std::string::npos;
+    return enclosed(list).contains(enclosed(controller));
 }
 
 /// Decodes the octal escapes of mountinfo, such as \040 for a space.

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <filesystem>
 #include <optional>
+#include <ranges>
 
 #include "store/backend.hpp"
 
@@ -69,8 +70,8 @@ std::vector<OtherStore> find_other_stores(const std::string& url, const std::str
 Result<void, Error> check_store_location(const std::string& url, const std::string& config_file) {
     const auto path = missing_relative_path(url);
     if (!path) return {};
-    std::vector<std::string> advice;
-    for (const auto& other : find_other_stores(url, config_file)) advice.push_back(advice_for_store(other));
+    auto advice =
+        find_other_stores(url, config_file) | std::views::transform(advice_for_store) | std::ranges::to<std::vector>();
     if (advice.empty()) {
         auto folders = config_folders(config_file);
         folders.emplace_back(packaged_store_folder);

@@ -1,9 +1,9 @@
 #include "codec/fetch.hpp"
 
 #include <algorithm>
-#include <cstdlib>
 
 #include "base/clock.hpp"
+#include "base/result.hpp"
 
 namespace oncegate::codec {
 
@@ -50,7 +50,7 @@ std::string describe_response_error(StreamError::Kind kind, const ClientStream& 
         case StreamError::Kind::timeout: return "the response timed out";
         case StreamError::Kind::malformed: return "the response is malformed";
     }
-    std::abort();
+    base::fatal_error("invalid enumerator");
 }
 
 }  // namespace oncegate::codec

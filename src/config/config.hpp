@@ -13,6 +13,7 @@
 
 #include "base/cidr.hpp"
 #include "base/endpoint.hpp"
+#include "base/enum_names.hpp"
 #include "core/policy/policy.hpp"
 #include "core/signature/rule.hpp"
 #include "http/handoff.hpp"
@@ -85,7 +86,7 @@ struct Server {
 };
 
 /// Each role includes those before it.
-enum class AdminRole : std::uint8_t { metrics, read, write };
+BOOST_DEFINE_FIXED_ENUM_CLASS(AdminRole, std::uint8_t, metrics, read, write);
 
 struct AdminToken {
     std::string name;
@@ -288,8 +289,10 @@ struct Route {
     }
 };
 
+BOOST_DEFINE_FIXED_ENUM_CLASS(LogLevel, std::uint8_t, debug, info, warning, error);
+
 struct Log {
-    enum class Level : std::uint8_t { debug, info, warning, error };
+    using Level = LogLevel;
     enum class Format : std::uint8_t { json, text };
     enum class Keys : std::uint8_t { hash, plain };
     Level level = Level::info;

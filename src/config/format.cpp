@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
+#include "base/enum_names.hpp"
 #include "base/text/ascii.hpp"
-#include "core/policy/enum_names.hpp"
 #include "core/record/scope.hpp"
 
 namespace oncegate::config {
@@ -21,7 +21,7 @@ bool is_plain(std::string_view text) {
 }
 
 std::string kind_and_name(const auto& part) {
-    return fmt::format("{}{}{}", core::to_string(part.kind), part.name.empty() ? "" : ":", part.name);
+    return fmt::format("{}{}{}", base::name_of(part.kind), part.name.empty() ? "" : ":", part.name);
 }
 
 std::string format_compound_key(const std::vector<core::KeyLocation>& parts) {

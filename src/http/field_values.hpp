@@ -80,7 +80,7 @@ inline bool is_grpc(const Fields& fields) {
     constexpr std::string_view grpc = "application/grpc";
     const auto type = fields.find("Content-Type").value_or("");
     if (!base::iequals(type.substr(0, grpc.size()), grpc)) return false;
-    return type.size() == grpc.size() || std::string_view("+; \t").find(type[grpc.size()]) != std::string_view::npos;
+    return type.size() == grpc.size() || std::string_view("+; \t").contains(type[grpc.size()]);
 }
 
 }  // namespace oncegate::http

@@ -62,8 +62,7 @@ Task<std::variant<Attempt, Reply>> acquire(Engine& engine, KeyedRequest& keyed) 
         // The record of another token has just been read, so its entry in the cache could only be older.
         if (!record && !progress.is_at_other_token()) record = engine.store.peek(progress.id);
         const bool needs_record = !record;
-        auto next = needs_record ? claim_or_follow(progress) : act_on(progress, record);
-        auto step = co_await std::move(next);
+        auto step = co_await (needs_record ? claim_or_follow(progress) : act_on(progress, record));
 
         auto* again = std::get_if<acquisition::DecideAgain>(&step);
         if (again != nullptr) record = std::move(again->record);

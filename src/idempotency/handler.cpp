@@ -57,8 +57,7 @@ Task<void> execute(const KeyedRequest& keyed, Attempt& attempt, Exchange& exchan
     auto result = co_await exchange.send();
     if (result.stays_in_flight) {
         finish_in_background(request, std::move(attempt), result);
-        auto ending = exchange.relay() != nullptr ? exchange.relay()->finish() : request.reject(result.error());
-        co_return co_await std::move(ending);
+        co_return co_await (exchange.relay() != nullptr ? exchange.relay()->finish() : request.reject(result.error()));
     }
     const auto finished = co_await attempt.finish(request, result);
     if (is_repeatable(finished)) request.client.protect_from_shedding(false);
@@ -69,8 +68,7 @@ Task<void> execute(const KeyedRequest& keyed, Attempt& attempt, Exchange& exchan
         const bool is_replaced = finished.winner && !result.failure;
         if (is_replaced) request.info.rejection = "The response was aborted because another one was recorded.";
         if (finished.is_blocking_response && !is_replaced) request.info.outcome = telemetry::Outcome::outcome_unknown;
-        auto ending = is_replaced ? relay->abort() : relay->finish();
-        co_return co_await std::move(ending);
+        co_return co_await (is_replaced ? relay->abort() : relay->finish());
     }
     auto reply = reply_for(request, result, finished);
     // A request for the new target cannot use the key until the redirect is in the store.

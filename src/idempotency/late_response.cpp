@@ -87,8 +87,7 @@ class LateReader {
 Task<void> read_late_response(const proxy::RouteContext& request, Attempt& attempt, UpstreamResult& result,
                               WhenPoolFull when_full) {
     LateReader reader(request, attempt, result, when_full);
-    auto reading = async::on_exception(reader.read(), [&reader] { return reader.stop(); });
-    co_await std::move(reading);
+    co_await async::on_exception(reader.read(), [&reader] { return reader.stop(); });
 }
 
 namespace {

@@ -46,8 +46,7 @@ Task<bool> PendingBody::append(async::WorkQueue& queue, std::string_view data) {
     account_.add(files, data.size());
     bool is_written = false;
     const auto write = [&] { is_written = !bytes_.append(data); };
-    auto job = queue.run(write, proxy::file_queue_timeout, account_.client());
-    const bool has_run = co_await std::move(job);
+    const bool has_run = co_await queue.run(write, proxy::file_queue_timeout, account_.client());
     if (!has_run) write();  // Blocking the event loop is better than losing the response.
     co_return is_written;
 }

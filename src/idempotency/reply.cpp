@@ -2,8 +2,7 @@
 
 #include <fmt/format.h>
 
-#include <cstdlib>
-
+#include "base/result.hpp"
 #include "core/response/replay_headers.hpp"
 #include "http/field_values.hpp"
 #include "http/routing/location.hpp"
@@ -149,7 +148,7 @@ struct ReplySender {
         return request.client.send(std::move(head), accepted.body);
     }
 
-    Task<void> operator()(Bypass) const { std::abort(); }
+    Task<void> operator()(Bypass) const { base::fatal_error("a bypassed request has no reply"); }
 };
 
 }  // namespace

@@ -15,7 +15,7 @@ Task<store::StoreResult<T>> timed(const proxy::RouteContext& request, std::strin
     const telemetry::ScopedTimer timer(request.info.store, operation);
     auto result = co_await std::move(call);
     if (!result) {
-        request.info.store.current().error = telemetry::name_of(result.error().kind);
+        request.info.store.current().error = base::name_of(result.error().kind);
         request.process.log.warn_throttled("store", result.error().detail);
     }
     co_return result;

@@ -17,7 +17,7 @@ bool is_word(std::string_view letters) {
     if (letters.size() < 8) return true;
     std::size_t consonants = 0;
     for (const char c : letters) {
-        consonants = std::string_view("aeiouy").find(c) == std::string_view::npos ? consonants + 1 : 0;
+        consonants = std::string_view("aeiouy").contains(c) ? 0 : consonants + 1;
         if (consonants > 4) return false;
     }
     return letters.size() <= 16 && std::ranges::any_of(letters, [](char c) { return base::hex_value(c) < 0; });

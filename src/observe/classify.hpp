@@ -6,6 +6,7 @@
 #include <string>
 #include <string_view>
 
+#include "base/enum_names.hpp"
 #include "http/message.hpp"
 
 namespace oncegate::observe {
@@ -20,9 +21,7 @@ bool is_write(std::string_view method);
 std::string endpoint_name(std::string_view method, std::string_view path, const http::Fields& fields = {});
 
 /// What had happened to a write when it was repeated.
-enum class Cause : std::uint8_t { disconnected, timed_out, failed, running, succeeded };
-inline constexpr std::array<std::string_view, 5> cause_names{"disconnected", "timed_out", "failed", "running",
-                                                             "succeeded"};
+BOOST_DEFINE_FIXED_ENUM_CLASS(Cause, std::uint8_t, disconnected, timed_out, failed, running, succeeded);
 
 /// Returns the cause for a write that ended with `status`, which is 0 if its client left before the response.
 constexpr Cause cause_of(int status) {

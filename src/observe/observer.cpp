@@ -149,7 +149,7 @@ void Observer::on_end(int status) {
     }
     table_.end(write_, steady_ms());
     if (!write_.cause) return;
-    info_.repeat = cause_names[static_cast<std::size_t>(*write_.cause)];
+    info_.repeat = base::name_of(*write_.cause);
     ++metrics_.repeated_writes;
 }
 

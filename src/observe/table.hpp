@@ -33,7 +33,7 @@ struct Counts {
     std::uint64_t writes = 0, keyed = 0;
     // The other members count repeats.
     std::uint64_t repeats = 0, new_key = 0, no_caller = 0;
-    std::array<std::uint64_t, cause_names.size()> causes{};
+    std::array<std::uint64_t, base::enum_names<Cause>.size()> causes{};
     std::array<std::uint64_t, interval_limits.size()> intervals{};  ///< Includes equal writes beyond the window.
 
     void add(const Write& write);

@@ -33,8 +33,8 @@ Task<Result<void, Rejection>> BufferedBody::append_to_file(std::string_view data
         error = spool_.append(data);
         if (!error && is_paced) error = spool_.write_back(spool_.size() - data.size());
     };
-    auto job = request_.client.run_queued(request_.worker_config.file_queue(), append, file_queue_timeout);
-    const bool has_run = co_await std::move(job);
+    const bool has_run =
+        co_await request_.client.run_queued(request_.worker_config.file_queue(), append, file_queue_timeout);
     if (request_.client.was_shed()) co_return rejection(core::ProblemKind::overloaded);
     if (!has_run || error) {
         ++request_.process.budget.counts(async::Resource::files).refused;

@@ -91,8 +91,7 @@ Task<void> Downstream::write_part(codec::BodyPart part) {
 
 Task<bool> Downstream::run_queued(async::WorkQueue& queue, std::function<void()> job,
                                   std::chrono::milliseconds timeout) {
-    auto running = queue.run(std::move(job), timeout, account().client(), &queue_wait_.emplace());
-    const bool has_run = co_await std::move(running);
+    const bool has_run = co_await queue.run(std::move(job), timeout, account().client(), &queue_wait_.emplace());
     queue_wait_.reset();
     co_return has_run;
 }

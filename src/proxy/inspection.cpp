@@ -46,9 +46,8 @@ Task<Result<void, Rejection>> inspect_body(const RouteContext& request, const ne
     };
     auto& queue = request.worker_config.work_queue(size);
     auto* client = request.downstream;
-    auto job = client != nullptr ? client->run_queued(queue, inspect, inspection_timeout)
-                                 : queue.run(inspect, inspection_timeout, account.client());
-    const bool has_started = co_await std::move(job);
+    const bool has_started = co_await (client != nullptr ? client->run_queued(queue, inspect, inspection_timeout)
+                                                         : queue.run(inspect, inspection_timeout, account.client()));
     // The connection of a shed request may close, so the request must not go on to claim its key.
     if (client != nullptr && client->was_shed()) co_return rejection(core::ProblemKind::overloaded);
     if (has_memory) co_return Result<void, Rejection>();

@@ -14,7 +14,7 @@ async::ClientId ProcessContext::client_at(std::string_view address) const {
 void ProcessContext::count_refusal(async::Resource resource, std::string_view address) {
     ++budget.counts(resource).refused;
     log.warn_throttled(
-        fmt::format("{} limit", async::resource_name(resource)),
+        fmt::format("{} limit", base::name_of(resource)),
         fmt::format("refusing the clients with the largest share, such as {}", address.empty() ? "unix" : address));
 }
 

@@ -1,6 +1,6 @@
 #include "proxy/rejection.hpp"
 
-#include <cstdlib>
+#include "base/result.hpp"
 
 namespace oncegate::proxy {
 
@@ -38,7 +38,7 @@ telemetry::Outcome outcome_of(core::ProblemKind kind) {
         case Kind::no_route:
         case Kind::bad_request: return Outcome::rejected;
     }
-    std::abort();
+    base::fatal_error("invalid enumerator");
 }
 
 }  // namespace oncegate::proxy

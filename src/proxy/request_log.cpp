@@ -32,9 +32,9 @@ std::string describe_call(std::string_view dependency, const telemetry::Timing& 
 /// Returns a one-line summary of a request. Omits the key, the query and the body, which may contain secrets.
 std::string summarize(const http::RequestHead& head, const telemetry::RequestInfo& info) {
     auto text = fmt::format("{}: {} {} in {:.3f} ms", describe_request(info.route, head), info.status,
-                            name_of(info.outcome), to_milliseconds(info.total));
+                            base::name_of(info.outcome), to_milliseconds(info.total));
     if (info.would_be)
-        text += fmt::format("; with mode: enforce, the outcome would have been {}", name_of(*info.would_be));
+        text += fmt::format("; with mode: enforce, the outcome would have been {}", base::name_of(*info.would_be));
     if (!info.rejection.empty()) text += fmt::format("; detail: {}", info.rejection);
     if (info.attempt > 0) text += fmt::format("; attempt {}", info.attempt);
 

@@ -6,9 +6,9 @@
 #include <algorithm>
 #include <iterator>
 
+#include "base/enum_names.hpp"
 #include "base/text/ascii.hpp"
 #include "config/format.hpp"
-#include "core/policy/enum_names.hpp"
 #include "http/routing/variants.hpp"
 #include "http/target.hpp"
 #include "routing/stored_routes.hpp"
@@ -149,7 +149,7 @@ class ChangeFinder {
         if (next != nullptr && next->mode.value_or(core::Mode::enforce) != core::Mode::enforce) {
             if (change_.suspension.empty()) {
                 change_.suspension =
-                    fmt::format("{} uses route '{}' with mode: {}", example, next->id, core::to_string(*next->mode));
+                    fmt::format("{} uses route '{}' with mode: {}", example, next->id, base::name_of(*next->mode));
             }
             return;
         }

@@ -4,6 +4,7 @@
 #include <array>
 #include <map>
 #include <numeric>
+#include <ranges>
 #include <span>
 
 #include "base/text/ascii.hpp"
@@ -79,8 +80,7 @@ bool has_protection(const Route& route) {
 }  // namespace
 
 http::RouteTable make_route_table(const Config& config) {
-    std::vector<http::RouteMatch> matches;
-    for (const auto& route : config.routes) matches.push_back(route.match);
+    auto matches = config.routes | std::views::transform(&config::Route::match) | std::ranges::to<std::vector>();
     return http::RouteTable(std::move(matches));
 }
 

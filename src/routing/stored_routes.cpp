@@ -8,6 +8,7 @@
 #include <boost/json/serialize.hpp>
 #include <boost/json/value_from.hpp>
 #include <boost/json/value_to.hpp>
+#include <ranges>
 #include <set>
 #include <utility>
 
@@ -143,8 +144,7 @@ std::vector<RouteIdentity> decode_identities(std::string_view id, std::string_vi
 }
 
 std::string encode_acknowledgment(std::string_view id, const std::vector<SettingChanges>& refused) {
-    std::set<std::string> lines;
-    for (const auto& changes : refused) lines.insert(encode_changes(changes));
+    const auto lines = refused | std::views::transform(encode_changes) | std::ranges::to<std::set>();
     const auto code = hash_setting(id, fmt::format("{}", fmt::join(lines, "\n")));
     return fmt::format("{}@{}", id, code.substr(0, 12));
 }

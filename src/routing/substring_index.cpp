@@ -7,7 +7,7 @@ namespace oncegate::routing {
 void SubstringIndex::add(std::string_view word, std::size_t value) {
     std::size_t node = 0;
     for (const char byte : word) {
-        if (nodes_[node].bytes.find(byte) == std::string::npos) {
+        if (!nodes_[node].bytes.contains(byte)) {
             nodes_[node].bytes.push_back(byte);
             nodes_[node].children.push_back(nodes_.size());
             nodes_.emplace_back();

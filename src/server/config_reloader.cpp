@@ -141,8 +141,7 @@ Task<Result<void, Error>> ConfigReloader::try_reload(RouteCheck* check) {
     try {
         // A large file takes seconds, during which this thread must answer health checks.
         std::vector<std::string> found;
-        auto loading = async::run_on_new_thread([&] { next = load_(found); });
-        co_await std::move(loading);
+        co_await async::run_on_new_thread([&] { next = load_(found); });
         errors = std::move(found);
     } catch (const std::exception& error) {
         errors.emplace_back(error.what());

@@ -59,7 +59,7 @@ Task<void> Connection::run(std::unique_ptr<net::Stream> stream) {
         is_http2 = co_await has_http2_preface(connection, timeout);
         if (admitted && connection.buffered().empty()) co_return connection.stream().close();
         // Without HTTP/1, other input is an invalid preface. A recognizable HTTP/1 request still gets an explanation.
-        if (!accepted.http1 && connection.buffered().find(" HTTP/1.") == std::string_view::npos) is_http2 = true;
+        if (!accepted.http1 && !connection.buffered().contains(" HTTP/1.")) is_http2 = true;
     }
     if (is_http2) {
         if (is_hurried_) co_return transport_->close();

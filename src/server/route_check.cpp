@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <boost/asio/co_spawn.hpp>
 #include <exception>
+#include <ranges>
 
 #include "async/work_queue.hpp"
 #include "base/clock.hpp"
@@ -37,8 +38,7 @@ Error comparison_error(const std::string& reason) {
 Task<void> compute(std::size_t routes, std::function<void()> job) {
     constexpr std::size_t max_inline_routes = 100;
     if (routes <= max_inline_routes) co_return job();
-    auto running = async::run_on_new_thread(std::move(job));
-    co_await std::move(running);
+    co_await async::run_on_new_thread(std::move(job));
 }
 
 /// Lists the possible warnings about switched-off and removed routes.
@@ -62,8 +62,8 @@ std::vector<routing::ProtectionWarning> possible_warnings(const routing::ChangeP
 /// Adds those of `warnings` that apply to `verdict`. It cannot fail.
 Task<void> add_protection_warnings(store::Store& store, const std::vector<routing::ProtectionWarning>& warnings,
                                    RouteVerdict& verdict) {
-    std::vector<routing::RecordSearch> wanted;
-    for (const auto& warning : warnings) wanted.push_back(warning.search);
+    auto wanted =
+        warnings | std::views::transform(&routing::ProtectionWarning::search) | std::ranges::to<std::vector>();
     RecordSearches searches;
     co_await searches.run(store, wanted, Clock::now() + warning_search_limit);
     for (std::size_t index = 0; index < warnings.size(); ++index) {
@@ -117,15 +117,13 @@ Task<Result<RouteVerdict, Error>> compare_routes(store::Store& store, const conf
         plan = routing::plan_change(std::move(stored), next);
         warnings = possible_warnings(plan, active);
     };
-    auto planning = compute(size, make_plan);
-    co_await std::move(planning);
+    co_await compute(size, make_plan);
 
     const auto deadline = search_limit ? Clock::now() + *search_limit : no_deadline;
     const auto searched = co_await searches.run(store, plan.searches, deadline);
     if (!searched) co_return comparison_error(searched.error().detail);
     RouteVerdict verdict;
-    auto deciding = compute(size, [&] { verdict = routing::decide_change(plan, searches.results()); });
-    co_await std::move(deciding);
+    co_await compute(size, [&] { verdict = routing::decide_change(plan, searches.results()); });
     co_await add_protection_warnings(store, warnings, verdict);
     co_return verdict;
 }
@@ -238,8 +236,7 @@ Task<void> RouteCheck::compare_with_changed_store() {
 Task<Result<std::set<std::string>, Error>> RouteCheck::replace(const config::Config& next, const Apply& apply) {
     const auto permit = co_await lock_.acquire(route_check_lock_limit);
     std::optional<Difference> difference;
-    auto comparing = compute(config_.routes.size() + next.routes.size(), [&] { difference.emplace(config_, next); });
-    co_await std::move(comparing);
+    co_await compute(config_.routes.size() + next.routes.size(), [&] { difference.emplace(config_, next); });
     // A new certificate, password, access rule or `mode: off` must not depend on the store or on other instances.
     const bool is_known = difference->is_known;
     std::optional<Clock::duration> search_limit;

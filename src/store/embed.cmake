@@ -68,8 +68,7 @@ function(oncegate_embed_statements backend enum list_function)
   endforeach()
 
   file(CONFIGURE OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/${backend}_statements.cpp @ONLY CONTENT [[
-#include <cstdlib>
-
+#include "base/result.hpp"
 #include "store/@backend@/sql/statements.hpp"
 
 namespace oncegate::store {
@@ -77,7 +76,7 @@ namespace oncegate::store {
 const std::string& sql_text(@enum@ statement) {
     switch (statement) {
 @cases@    }
-    std::abort();
+    base::fatal_error("invalid enumerator");
 }
 
 std::span<const @enum@File> @list_function@() {

@@ -15,6 +15,7 @@
 #include <variant>
 
 #include "async/budget.hpp"
+#include "base/enum_names.hpp"
 #include "base/result.hpp"
 #include "core/record/record.hpp"
 
@@ -62,23 +63,28 @@ inline EndedAttempt ended_attempt(const Record& record) {
     return {record.owner, record.attempt, record.lease_until_ms, record.instance};
 }
 
+BOOST_DEFINE_FIXED_ENUM_CLASS(StoreErrorKind, std::uint8_t,
+                              unreachable,  ///< The connection could not be established or was lost.
+                              timeout,      ///< store.timeout expired, including time in the queue.
+                              overloaded,   ///< The queue is full, so the operation was not attempted.
+                              rejected,  ///< The database rejected this operation, for example because of a size limit.
+                              /// The record exists but is corrupt or cannot be decrypted. The store is available, and
+                              /// the request must not be forwarded again.
+                              unreadable,
+                              /// The database responds, but this release cannot use it, for example because it has
+                              /// another format. This is not an outage, and the request must not be forwarded.
+                              incompatible,
+                              /// Another transaction holds a lock that the call needs. The store is available and the
+                              /// key may be in use, so the request must not be forwarded.
+                              locked);
+
+constexpr std::string_view spelling(StoreErrorKind value, std::string_view identifier) {
+    return value == StoreErrorKind::rejected ? "refused" : identifier;
+}
+
 /// The failure of a store operation. If `certainty` is `uncertain`, the operation may have been applied.
 struct StoreError {
-    enum class Kind : std::uint8_t {
-        unreachable,  ///< The connection could not be established or was lost.
-        timeout,      ///< store.timeout expired, including time in the queue.
-        overloaded,   ///< The queue is full, so the operation was not attempted.
-        rejected,     ///< The database rejected this operation, for example because of a size limit.
-        /// The record exists but is corrupt or cannot be decrypted. The store is available, and the request must not be
-        /// forwarded again.
-        unreadable,
-        /// The database responds, but this release cannot use it, for example because it has another format. This is
-        /// not an outage, and the request must not be forwarded.
-        incompatible,
-        /// Another transaction holds a lock that the call needs. The store is available and the key may be in use, so
-        /// the request must not be forwarded.
-        locked,
-    };
+    using Kind = StoreErrorKind;
     enum class Certainty : std::uint8_t { not_applied, uncertain };
     Kind kind = Kind::unreachable;
     Certainty certainty = Certainty::uncertain;

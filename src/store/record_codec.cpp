@@ -1,7 +1,10 @@
 #include "store/record_codec.hpp"
 
 #include <algorithm>
+#include <concepts>
 #include <cstdint>
+
+#include "base/big_endian.hpp"
 
 namespace oncegate::store {
 namespace {
@@ -19,7 +22,7 @@ constexpr char request_head_version = 2;
 constexpr char fingerprint_version = 4;
 
 void append_text(std::string& out, std::string_view text) {
-    append_big_endian(out, static_cast<std::uint32_t>(text.size()));
+    base::append_big_endian(out, static_cast<std::uint32_t>(text.size()));
     out.append(text);
 }
 
@@ -30,10 +33,7 @@ class Reader {
 
     template <std::unsigned_integral Integer>
     Integer read() {
-        const auto raw = read_bytes(sizeof(Integer));
-        std::uint64_t value = 0;
-        for (const char byte : raw) value = value << 8 | static_cast<std::uint8_t>(byte);
-        return static_cast<Integer>(value);
+        return base::read_big_endian<Integer>(read_bytes(sizeof(Integer)));
     }
 
     std::string_view read_bytes(std::size_t count) {
@@ -79,7 +79,7 @@ std::size_t encoded_size(const http::Fields& fields) {
 }
 
 void append_fields(std::string& out, const http::Fields& fields) {
-    append_big_endian(out, static_cast<std::uint32_t>(fields.size()));
+    base::append_big_endian(out, static_cast<std::uint32_t>(fields.size()));
     for (const auto line : fields) {
         append_text(out, line.name);
         append_text(out, line.value);
@@ -107,7 +107,7 @@ std::string encode_head(const core::StoredResponse& response) {
     out.push_back(head_version);
     out.push_back(static_cast<char>((has_span ? span_flag : 0) | (has_trailers ? trailers_flag : 0)));
     if (has_span) out.append(response.span.trace()).append(response.span.span());
-    append_big_endian(out, static_cast<std::uint16_t>(response.status));
+    base::append_big_endian(out, static_cast<std::uint16_t>(response.status));
     append_text(out, response.reason);
     append_fields(out, response.fields);
     if (has_trailers) append_fields(out, response.trailers);
@@ -171,8 +171,8 @@ std::string encode_fingerprint(const core::Fingerprint& fingerprint) {
     out.push_back(fingerprint_version);
     append_text(out, fingerprint.spec);
     out.append(reinterpret_cast<const char*>(fingerprint.digest.data()), fingerprint.digest.size());
-    append_big_endian(out, static_cast<std::uint32_t>(fingerprint.parts.size()));
-    for (const auto part : fingerprint.parts) append_big_endian(out, part);
+    base::append_big_endian(out, static_cast<std::uint32_t>(fingerprint.parts.size()));
+    for (const auto part : fingerprint.parts) base::append_big_endian(out, part);
     append_text(out, fingerprint.credentials);
     return out;
 }

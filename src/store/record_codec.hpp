@@ -2,10 +2,6 @@
 // The stored formats of response heads, request heads and fingerprints. The first byte is the format version, integers
 // are big-endian, and strings have a four-byte length prefix. The decoders reject any malformed input.
 
-#include <array>
-#include <bit>
-#include <boost/endian/conversion.hpp>
-#include <concepts>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -14,13 +10,6 @@
 #include "core/record/record.hpp"
 
 namespace oncegate::store {
-
-/// Appends the `sizeof(Integer)` bytes of `value` to `out`, most significant byte first.
-template <std::integral Integer>
-void append_big_endian(std::string& out, Integer value) {
-    const auto bytes = std::bit_cast<std::array<char, sizeof value>>(boost::endian::native_to_big(value));
-    out.append(bytes.data(), bytes.size());
-}
 
 /// Encodes the status line, headers and trailers, or the encrypted head if there is one. The body is stored separately.
 std::string encode_head(const core::StoredResponse& response);

@@ -10,14 +10,6 @@
 namespace oncegate::store {
 namespace {
 
-constexpr std::array<std::pair<core::State, std::string_view>, 5> state_labels{{
-    {core::State::in_flight, "in_flight"},
-    {core::State::unknown, "unknown"},
-    {core::State::completed, "completed"},
-    {core::State::not_replayable, "not_replayable"},
-    {core::State::tombstone, "tombstone"},
-}};
-
 template <class Array>
 Array to_array(std::string_view bytes) {
     Array array{};
@@ -31,16 +23,7 @@ RecordId RowReader::full_id() { return to_array<RecordId>(bytes()); }
 OwnerToken RowReader::owner() { return to_array<OwnerToken>(bytes()); }
 core::Cause RowReader::cause() { return {core::cause_kind(bytes()), static_cast<int>(integer()), text()}; }
 
-std::optional<core::State> RowReader::state() {
-    const auto label = bytes();
-    for (const auto& [state, name] : state_labels)
-        if (name == label) return state;
-    return std::nullopt;
-}
-
-std::string_view stored_state_name(core::State state) {
-    return std::ranges::find(state_labels, state, [](const auto& label) { return label.first; })->second;
-}
+std::optional<core::State> RowReader::state() { return base::parse_enum<core::State>(bytes()); }
 
 void read_record_columns(RowReader& row, RecordRow& record) {
     auto& stored = record.stored;

@@ -31,9 +31,6 @@ class RowReader {
     std::optional<core::State> state();
 };
 
-/// Returns the name of a state in the column `state`.
-std::string_view stored_state_name(core::State state);
-
 /// A record as lookup.sql returns it.
 struct RecordRow {
     RecordId id{};

@@ -32,14 +32,14 @@ bool is_batched(const Call& call) {
     return std::visit([]<class C>(const C&) { return is_batched_call<C>; }, call);
 }
 
-const RecordId& record_id(const Call& call) {
-    const auto id = []<class C>([[maybe_unused]] const C& alternative) -> const RecordId& {
+RecordId record_id(const Call& call) {
+    const auto id = []<class C>([[maybe_unused]] const C& alternative) -> RecordId {
         if constexpr (!is_batched_call<C>)
             throw std::logic_error("only a batched call has a record ID");
         else if constexpr (requires { alternative.token; })
             return alternative.token.id;
         else
-            return alternative.id;
+            return RecordId(alternative.id);
     };
     return std::visit(id, call);
 }

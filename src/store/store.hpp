@@ -65,8 +65,9 @@ inline bool is_order_command(const Call& call) {
            std::holds_alternative<FindAdjacentRequests>(call);
 }
 
-/// Returns the ID of the record or guard that a batched call concerns. Throws std::logic_error for any other call.
-const RecordId& record_id(const Call& call);
+/// Returns the ID of the record that a batched call concerns. The ID of a guard is converted, because guards are
+/// ordered and partitioned like records. Throws std::logic_error for any other call.
+RecordId record_id(const Call& call);
 
 /// Returns the approximate size of a call in bytes, for use with batch and queue limits.
 std::size_t estimated_size(const Call& call);

@@ -29,13 +29,11 @@ class FallbackStore final : public Store {
     static constexpr std::chrono::seconds retry_interval{15};
 
     Task<CallResult> try_both(Call call) {
-        auto first = own_->submit(Call(call));
-        auto result = co_await std::move(first);
+        auto result = co_await own_->submit(Call(call));
         const auto* error = std::get_if<StoreError>(&result);
         if (error == nullptr || !error->lacks_slots) co_return result;
         retry_at_ = base::SteadyClock::now() + retry_interval;
-        auto second = other_->submit(std::move(call));
-        co_return co_await std::move(second);
+        co_return co_await other_->submit(std::move(call));
     }
 
     std::unique_ptr<Store> own_;
@@ -92,8 +90,7 @@ class SharedStore::Client final : public Store {
 
     static Task<CallResult> run(Store& store, Call call) {
         try {
-            auto running = store.submit(std::move(call));
-            co_return co_await std::move(running);
+            co_return co_await store.submit(std::move(call));
         } catch (const std::exception& error) {
             co_return maybe_applied(StoreError::Kind::unreachable, error.what());
         }

@@ -58,7 +58,7 @@ void append_json_line(std::string& out, const RequestInfo& info, std::int64_t un
                   FMT_COMPILE(R"({{"time":"{}","route":{},"method":"{}","path":{},"status":{},"outcome":"{}",)"
                               R"("key_hash":"{}")"),
                   base::format_time(unix_ms), json_string(info.route), info.method, json_string(info.path), info.status,
-                  name_of(info.outcome), info.key_hash);
+                  base::name_of(info.outcome), info.key_hash);
     if (!info.key.empty()) out.append(R"(,"key":)").append(json_text(info.key));
     if (!info.labels.empty()) append_json_labels(out, info.labels);
     append_format(out, FMT_COMPILE(R"(,"fingerprint":"{}","attempt":{},"replayed":{})"), info.fingerprint, info.attempt,
@@ -66,7 +66,7 @@ void append_json_line(std::string& out, const RequestInfo& info, std::int64_t un
     if (info.grpc_status) out.append(R"(,"grpc_status":)").append(std::to_string(*info.grpc_status));
     if (!info.differing_credential.empty())
         out.append(R"(,"credential":)").append(json_string(info.differing_credential));
-    if (info.would_be) out.append(R"(,"would_be":)").append(json_string(name_of(*info.would_be)));
+    if (info.would_be) out.append(R"(,"would_be":)").append(json_string(base::name_of(*info.would_be)));
     if (!info.delivery.empty()) out.append(R"(,"delivery":)").append(json_string(info.delivery));
     if (!info.repeat.empty()) out.append(R"(,"repeat":)").append(json_string(info.repeat));
     append_format(out,
@@ -78,10 +78,10 @@ void append_json_line(std::string& out, const RequestInfo& info, std::int64_t un
 
 void append_text_line(std::string& out, const RequestInfo& info, std::int64_t unix_ms) {
     append_format(out, FMT_COMPILE("{} {} {} {} {} {}"), base::format_time(unix_ms), or_dash(info.client), info.method,
-                  json_string(info.path), info.status, name_of(info.outcome));
+                  json_string(info.path), info.status, base::name_of(info.outcome));
     if (info.grpc_status) out.append(" grpc_status=").append(std::to_string(*info.grpc_status));
     if (!info.differing_credential.empty()) out.append(" credential=").append(json_string(info.differing_credential));
-    if (info.would_be) out.append(" would_be=").append(name_of(*info.would_be));
+    if (info.would_be) out.append(" would_be=").append(base::name_of(*info.would_be));
     if (!info.delivery.empty()) out.append(" delivery=").append(info.delivery);
     if (!info.repeat.empty()) out.append(" repeat=").append(info.repeat);
     append_format(out, FMT_COMPILE(" route={} key_hash={}"), or_dash(info.route), or_dash(info.key_hash));

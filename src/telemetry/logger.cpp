@@ -16,7 +16,7 @@ Logger::Logger(const config::Log& options)
 
 std::string Logger::format_line(Level level, std::string_view message, std::string_view name,
                                 std::string_view json) const {
-    const auto level_name = level_names[static_cast<std::size_t>(level)];
+    const auto level_name = base::name_of(level);
     const auto time = base::format_time(base::unix_time_ms());
     if (!json_) return fmt::format("{} {} {}{}{}\n", time, level_name, message, json.empty() ? "" : " ", json);
     return fmt::format("{{\"time\":\"{}\",\"level\":\"{}\",\"message\":{}{}}}\n", time, level_name,

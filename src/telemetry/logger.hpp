@@ -1,7 +1,6 @@
 #pragma once
 // The error log, which is written to standard error.
 
-#include <array>
 #include <atomic>
 #include <chrono>
 #include <cstdint>
@@ -15,9 +14,6 @@
 #include "telemetry/async_writer.hpp"
 
 namespace oncegate::telemetry {
-
-/// Indexed by config::Log::Level.
-inline constexpr std::array<std::string_view, 4> level_names{"debug", "info", "warning", "error"};
 
 /// A temporary change of the log settings. The default value changes nothing.
 struct LogOverride {

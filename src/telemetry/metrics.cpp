@@ -27,7 +27,7 @@ class Metrics::Scrape {
     void counters(const char* name, const char* help, const char* label, const ByLabel<Label>& counts,
                   Labels labels = {}) {
         for (std::size_t i = 0; i < counts.values.size(); ++i) {
-            labels[label] = name_of(static_cast<Label>(i));
+            labels[label] = base::name_of(static_cast<Label>(i));
             counter(name, help, counts.values[i], labels);
         }
     }
@@ -124,8 +124,8 @@ void Metrics::batch_done(std::size_t operations, const store::BackendWork& work)
 void Metrics::collect_routes_and_upstreams(Scrape& scrape) const {
     const std::lock_guard lock(mutex_);
     for (const auto& [name, route] : routes_) {
-        for (std::size_t i = 0; i < outcome_names.size(); ++i) {
-            const Scrape::Labels labels{{"route", name}, {"outcome", outcome_names[i]}};
+        for (std::size_t i = 0; i < base::enum_names<Outcome>.size(); ++i) {
+            const Scrape::Labels labels{{"route", name}, {"outcome", base::enum_names<Outcome>[i]}};
             const auto& durations = route.requests.values[i];
             const auto count = std::accumulate(durations.buckets.begin(), durations.buckets.end(), std::uint64_t{0});
             if (count > 0 || route.export_all_outcomes)
@@ -135,7 +135,7 @@ void Metrics::collect_routes_and_upstreams(Scrape& scrape) const {
             if (route.would_be.values[i] == 0 && !route.export_all_would_be) continue;
             scrape.counter("would_be_total",
                            "Requests with mode: observe that the policy would not have forwarded, by outcome",
-                           route.would_be.values[i], {{"route", name}, {"would_be", outcome_names[i]}});
+                           route.would_be.values[i], {{"route", name}, {"would_be", base::enum_names<Outcome>[i]}});
         }
         const Scrape::Labels labels{{"route", name}};
         scrape.gauge("requests_in_flight", "Requests in progress", route.in_flight, labels);
@@ -239,7 +239,7 @@ void Metrics::collect_budget(Scrape& scrape) const {
     const auto* source = budget.load();
     if (source == nullptr) return;
     for (const auto resource : async::all_resources) {
-        const Scrape::Labels labels{{"resource", async::resource_name(resource)}};
+        const Scrape::Labels labels{{"resource", base::name_of(resource)}};
         scrape.gauge("budget_used", "Amount of a resource in use", source->total(resource), labels);
         if (const auto limit = source->limit(resource); limit != UINT64_MAX)
             scrape.gauge("budget_limit", "Amount of a resource above which clients are refused", limit, labels);

@@ -14,9 +14,11 @@
 #include <string_view>
 
 #include "async/budget.hpp"
+#include "core/credentials/identity_lookup.hpp"
 #include "store/batcher.hpp"
 #include "store/cache/response_cache.hpp"
 #include "store/loss/loss_check.hpp"
+#include "store/operation.hpp"
 #include "telemetry/request_info.hpp"
 
 namespace oncegate::telemetry {
@@ -45,7 +47,7 @@ using DurationHistogram = Histogram<500, 1'000, 2'500, 5'000, 10'000, 25'000, 50
 /// Holds one metric for each enumerator.
 template <class Label, class Metric = Counter>
 struct ByLabel {
-    std::array<Metric, label_count<Label>()> values{};
+    std::array<Metric, base::enum_names<Label>.size()> values{};
     Metric& operator[](Label label) { return values[static_cast<std::size_t>(label)]; }
 };
 

@@ -75,7 +75,7 @@ std::optional<TraceParent> read_traceparent(std::string_view value) {
     const bool valid = valid_length && http::is_lower_hex(version) && version != "ff" && http::is_lower_hex(trace) &&
                        http::is_lower_hex(span) && http::is_lower_hex(flags) && !all_zero(trace) && !all_zero(span);
     if (!valid) return std::nullopt;
-    const bool sampled = std::string_view("13579bdf").find(flags[1]) != std::string_view::npos;
+    const bool sampled = std::string_view("13579bdf").contains(flags[1]);
     return TraceParent{trace, span, sampled};
 }
 

@@ -10,6 +10,8 @@
 #include <chrono>
 #include <utility>
 
+#include "base/result.hpp"
+
 namespace oncegate::upstream {
 
 namespace {
@@ -55,7 +57,7 @@ const char* describe_connect_error(ConnectError::Kind kind) {
         case ConnectError::Kind::timed_out: return "the connection attempt timed out";
         case ConnectError::Kind::tls_failed: return "the TLS handshake failed";
     }
-    std::abort();
+    base::fatal_error("invalid enumerator");
 }
 
 }  // namespace

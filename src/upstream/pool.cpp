@@ -10,6 +10,7 @@
 #include "async/exit_on_exception.hpp"
 #include "async/semaphore.hpp"
 #include "base/clock.hpp"
+#include "base/result.hpp"
 #include "net/tls/openssl.hpp"
 #include "upstream/connection_auth.hpp"
 #include "upstream/connector.hpp"
@@ -36,7 +37,7 @@ AcquireError::Kind to_acquire_error_kind(ConnectError::Kind kind) {
         case ConnectError::Kind::timed_out: return AcquireError::Kind::timed_out;
         case ConnectError::Kind::tls_failed: return AcquireError::Kind::tls_failed;
     }
-    std::abort();
+    base::fatal_error("invalid enumerator");
 }
 
 AcquireError exhausted() {

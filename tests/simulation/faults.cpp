@@ -85,7 +85,7 @@ Match revert_isolation(Match match, const Presented& request, const RecordPtr& r
 }  // namespace
 
 // clang-format off
-WRAP("_ZN8oncegate4core12match_recordERKNS0_9PresentedERKSt10shared_ptrIKNS0_6RecordEERKSt3mapISt5arrayIhLm32EES7_St4lessISC_ESaISt4pairIKSC_S7_EEE",
+WRAP("_ZN8oncegate4core12match_recordERKNS0_9PresentedERKSt10shared_ptrIKNS0_6RecordEERKSt3mapINS_4base11TaggedBytesINS0_11RecordIdTagELm32EEES7_St4lessISE_ESaISt4pairIKSE_S7_EEE",
      Match, match_record, const Presented& request, const RecordPtr& record, const RelatedRecords& related) {
     // clang-format on
     if (active_fault == "cached-user-grants-replay" && request.lookup) {
@@ -100,8 +100,8 @@ WRAP("_ZN8oncegate4core12match_recordERKNS0_9PresentedERKSt10shared_ptrIKNS0_6Re
     return real_match_record(request, changed, related);
 }
 
-WRAP("_ZN8oncegate4core16add_operation_idERKSt5arrayIhLm32EERNS0_11FingerprintE", void, add_operation_id,
-     const RecordId& id, Fingerprint& fingerprint) {
+WRAP("_ZN8oncegate4core16add_operation_idERKNS_4base11TaggedBytesINS0_11RecordIdTagELm32EEERNS0_11FingerprintE", void,
+     add_operation_id, const RecordId& id, Fingerprint& fingerprint) {
     auto input = fingerprint;
     if (active_fault == "operation-ignores-caller") input.credentials.clear();
     if (active_fault == "operation-ignores-request") input.digest = {};
@@ -132,8 +132,8 @@ WRAP("_ZN8oncegate4core16corrects_slashesERKNS0_6PolicyERKNS0_6RecordERKNS_4http
     return active_fault != "corrected-path-is-private" && real_corrects_slashes(policy, record, request);
 }
 
-WRAP("_ZN8oncegate4core20has_identity_settingERKNS0_6RecordERKSt5arrayIhLm16EE", bool, has_identity_setting,
-     const Record& record, const CallerDigest& setting) {
+WRAP("_ZN8oncegate4core20has_identity_settingERKNS0_6RecordERKNS_4base11TaggedBytesINS0_15CallerDigestTagELm16EEE",
+     bool, has_identity_setting, const Record& record, const CallerDigest& setting) {
     if (active_fault == "identity-setting-ignored") return true;
     return active_fault != "verified-users-share-record" && real_has_identity_setting(record, setting);
 }
@@ -203,8 +203,8 @@ WRAP("_ZN8oncegate4core11uses_guardsERKNS0_6PolicyE", bool, uses_guards, const P
     return active_fault != "guard-not-taken" && real_uses_guards(policy);
 }
 
-WRAP("_ZN8oncegate4core11keeps_guardERKNS0_6PolicyERKSt5arrayIhLm32EERKNS0_6RecordE", bool, keeps_guard,
-     const Policy& policy, const GuardId& guard, const Record& holder) {
+WRAP("_ZN8oncegate4core11keeps_guardERKNS0_6PolicyERKNS_4base11TaggedBytesINS0_10GuardIdTagELm32EEERKNS0_6RecordE",
+     bool, keeps_guard, const Policy& policy, const GuardId& guard, const Record& holder) {
     if (active_fault == "redirect-frees-guard" && holder.response && holder.response->status == 308) return false;
     if (active_fault == "guard-kept-only-by-finished-record" && !is_finished(holder)) return false;
     return real_keeps_guard(policy, guard, holder);
@@ -344,7 +344,7 @@ WRAP("_ZN8oncegate4core13find_positionESt4spanIKNS0_12FirstMessageELm18446744073
     return real_find_position(changed, sequence, created_ms);
 }
 
-WRAP("_ZN8oncegate4core17needs_order_checkENS0_5Cause4KindE", bool, needs_order_check, Cause::Kind cause) {
+WRAP("_ZN8oncegate4core17needs_order_checkENS0_9CauseKindE", bool, needs_order_check, Cause::Kind cause) {
     return active_fault != "passed-message-discarded" && real_needs_order_check(cause);
 }
 
@@ -364,7 +364,7 @@ WRAP("_ZN8oncegate4core13plan_wake_upsESt6vectorINS0_12FirstMessageESaIS2_EEl", 
     return wake_ups;
 }
 
-WRAP("_ZN8oncegate4core22dequeues_first_attemptENS0_5Cause4KindE", bool, dequeues_first_attempt, Cause::Kind cause) {
+WRAP("_ZN8oncegate4core22dequeues_first_attemptENS0_9CauseKindE", bool, dequeues_first_attempt, Cause::Kind cause) {
     const bool is_ignored = active_fault == "redelivery-loses-attempt" && cause == Cause::Kind::redelivered;
     return !is_ignored && real_dequeues_first_attempt(cause);
 }

@@ -25,6 +25,7 @@ BANNED = [
     # clang-tidy reports these only with its slow static analyzer, or together with getenv.
     (r"(?<!fmt :: )\b(strcpy|strcat|v?sprintf|strtok|gmtime|localtime|ctime) \(", EVERYWHERE, "std::string or fmt"),
     (r"\b(stoi|stol|stoul|stoull|stod) \(", r"src/", "std::from_chars, which does not throw"),
+    (r"\bstd :: abort \(", r"src/(?!base/result\.cpp)", "base::fatal_error, which prints the reason and the location"),
     (r"\bload_with_rules \(", r"src/(?!config/load/load\.|routing/load\.)", "routing::load_text"),
     (r"\bgetenv \(", r"src/(?!config/|cli/|server/|net/spool\.cpp)", "a configuration setting"),
     (r"\b(SteadyClock|SystemClock) :: (coarse_)?now\b|\bunix_time_ms \(",
@@ -36,7 +37,8 @@ BANNED = [
      r"|_clock :: now\b|\b(clock_gettime|gettimeofday|timespec_get) \(|\btime \( (nullptr|NULL|0|& \w+) \)|\bstd :: clock \("
      r"|\b(steady|system|deadline|high_resolution)_timer\b", r"src/(?!base/clock\.cpp)",
      "base/clock.hpp or Timer, which the simulation replaces"),
-    (r"\bstd :: (cout|cerr|clog)\b|(?<!\w )\bf?printf \(", r"src/(?!cli/|server/)", "the log or stream that was passed in"),
+    (r"\bstd :: (cout|cerr|clog)\b|(?<!\w )\bf?printf \(", r"src/(?!cli/|server/|base/result\.cpp)",
+     "the log or stream that was passed in"),
     (r"\bstore :: (Complete|Release|MarkUnknown)\b(?! ::)", r"src/(?!store/|idempotency/claim\.cpp)",
      "idempotency::Claim, the only way to end a claim"),
     (r"\b(?!rlim_)[a-z_]+_(max|min)_?\b", r"src/", "the prefix max_ or min_, as the settings have"),
@@ -95,6 +97,7 @@ class BannedCalls(unittest.TestCase):
             "sleep(1);",
             "sprintf(b, f);",
             "int n = std::stoi(s);",
+            "std::abort();",
             "getenv(name);",
             "std::cerr << x;",
             "auto* p = new Thing();",

@@ -15,11 +15,10 @@ class Labels(unittest.TestCase):
         command = ["g++", "-std=c++23", "-fsyntax-only", "-I", str(ROOT / "src"), "-x", "c++", "-"]
         return subprocess.run(command, input=source, capture_output=True, text=True, check=False)
 
-    def test_an_appended_outcome_needs_a_name_and_then_has_its_own_counter(self):
+    def test_an_appended_outcome_has_its_own_name_and_counter(self):
         header = (ROOT / "src/telemetry/labels.hpp").read_text(encoding="utf-8")
-        unnamed = header.replace("    rejected,\n};", "    rejected,\n    appended,\n};")
-        self.assertRegex(self.compile(unnamed).stderr, "error: enumeration value .appended. not handled")
-
-        named = unnamed.replace("case forwarded:", 'case appended: return "appended";\ncase forwarded:')
-        result = self.compile(named + 'static_assert(oncegate::telemetry::outcome_names.back() == "appended");')
+        result = self.compile(header.replace("rejected);", "rejected, appended);") + """
+            using oncegate::telemetry::Outcome;
+            static_assert(oncegate::base::name_of(Outcome::appended) == "appended");
+            static_assert(oncegate::base::enum_names<Outcome>.size() == std::size_t(Outcome::appended) + 1);""")
         self.assertEqual(result.returncode, 0, result.stderr)

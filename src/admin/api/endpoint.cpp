@@ -37,14 +37,9 @@ Response problem(int status, std::string_view detail, http::Fields fields) {
     return {status, "application/problem+json", json::serialize(body), std::move(fields)};
 }
 
-std::string_view role_name(config::AdminRole role) {
-    constexpr std::array role_names{"metrics", "read", "write"};
-    return role_names.at(static_cast<std::size_t>(role));
-}
-
 Response insufficient_role(const Operator& sender, config::AdminRole role) {
     return problem(403, fmt::format("This request needs the role '{}', but the token '{}' has the role '{}'.",
-                                    role_name(role), sender.token_name, role_name(sender.role)));
+                                    base::name_of(role), sender.token_name, base::name_of(sender.role)));
 }
 
 Response problem(const StoreError& error, StoreAccess access) {

@@ -71,9 +71,6 @@ struct Operator {
     config::AdminRole role = config::AdminRole::metrics;
 };
 
-/// Returns the name of a role in the configuration.
-std::string_view role_name(config::AdminRole role);
-
 struct Request {
     const Services& services;
     const http::RequestHead& head;

@@ -203,10 +203,10 @@ bool RecordFilter::matches_outcome(const core::Record& record, const RecordDetai
     if (!states.empty() && std::ranges::none_of(states, is_selected)) return false;
     const bool is_quoted = reason.size() >= 2 && reason.starts_with('"') && reason.ends_with('"');
     const auto has_reason = [&](const core::Cause& cause) {
-        if (reason == core::cause_name(cause.kind)) return true;
+        if (reason == base::name_of(cause.kind)) return true;
         const auto text = core::cause_text(cause);
         if (is_quoted) return base::iequals(text, std::string_view(reason).substr(1, reason.size() - 2));
-        return base::to_lower(text).find(reason) != std::string::npos;
+        return base::to_lower(text).contains(reason);
     };
     return has_reason(record.cause) || (details.request && has_reason(details.request->cause));
 }

@@ -2,7 +2,6 @@
 
 #include <boost/json/array.hpp>
 #include <boost/json/serialize.hpp>
-#include <cstdlib>
 #include <utility>
 
 #include "base/text/encoding.hpp"
@@ -51,7 +50,7 @@ json::value delivery_json(const Record& record, const RecordRoutes& routes, cons
     const bool needs_consent = is_maybe_executed(details) && !allows_duplicates(routes.config(), record);
     return json::object{{"attempts", attempts},
                         {"next_attempt_at", request->dead_lettered ? json::value() : time_or_null(request->due_ms)},
-                        {"cause", text_or_null(core::cause_name(request->cause.kind))},
+                        {"cause", text_or_null(base::name_of(request->cause.kind))},
                         {"reason", text_or_null(core::cause_text(request->cause))},
                         {"maybe_executed", is_maybe_executed(details)},
                         {"needs_consent", needs_consent},
@@ -110,19 +109,8 @@ std::optional<std::int64_t> parse_time(std::string_view text) {
     return unix_ms + (fraction.find_first_not_of('0', 3) == std::string_view::npos ? 0 : 1);
 }
 
-std::string_view to_string(State state) {
-    switch (state) {
-        case State::in_flight: return in_flight;
-        case State::unknown: return "unknown";
-        case State::completed: return "completed";
-        case State::not_replayable: return "not_replayable";
-        case State::tombstone: return "tombstone";
-    }
-    std::abort();
-}
-
 std::string_view display_state(const Record& record, const RecordDetails& details) {
-    if (record.state != State::unknown || !details.request) return to_string(record.state);
+    if (record.state != State::unknown || !details.request) return base::name_of(record.state);
     return details.request->dead_lettered ? undelivered : in_flight;
 }
 
@@ -160,7 +148,7 @@ std::vector<State> stored_states(std::string_view name) {
     if (name == undelivered || name == blocked) return {State::unknown};
     if (name == in_flight) return {State::in_flight, State::unknown};
     for (const auto state : {State::unknown, State::completed, State::not_replayable, State::tombstone}) {
-        if (to_string(state) == name) return {state};
+        if (base::name_of(state) == name) return {state};
     }
     return {};
 }
@@ -180,7 +168,7 @@ std::string record_json(const Record& record, const RecordRoutes& routes, const 
                      {"lease_until", is_unresolved(record.state) ? time_or_null(record.lease_until_ms) : json::value()},
                      {"completed_at", time_or_null(record.completed_ms.value_or(0))},
                      {"expires_at", time_or_null(record.expires_ms)},
-                     {"cause", text_or_null(core::cause_name(display_cause(record, details).kind))},
+                     {"cause", text_or_null(base::name_of(display_cause(record, details).kind))},
                      {"reason", text_or_null(core::cause_text(display_cause(record, details)))},
                      {"fingerprint", base::to_hex(record.fingerprint.digest)},
                      {"key_hash", log_ids.encode_record(record.id)},

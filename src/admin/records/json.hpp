@@ -50,7 +50,6 @@ std::string as_utf8(std::string_view bytes);
 /// Converts an RFC 3339 timestamp to Unix milliseconds, rounding up. Returns nullopt if `text` is not one.
 std::optional<std::int64_t> parse_time(std::string_view text);
 
-std::string_view to_string(core::State state);
 /// Returns the state name that the API reports. An `unknown` record that has a stored request is reported as
 /// `undelivered` if the proxy has given up on delivery, and otherwise as `in_flight`.
 std::string_view display_state(const core::Record& record, const RecordDetails& details);

@@ -10,6 +10,7 @@
 #include <chrono>
 #include <cstdint>
 #include <map>
+#include <ranges>
 #include <span>
 #include <string>
 #include <string_view>
@@ -357,8 +358,7 @@ Task<Response> list_incidents(const Request& request) {
                                 record.instance};
         }
     }
-    std::vector<UnknownOutcome> outcomes;
-    for (auto& entry : found) outcomes.push_back(std::move(entry.second));
+    auto outcomes = found | std::views::values | std::views::as_rvalue | std::ranges::to<std::vector>();
     const auto config = request.services.status.config();
     boost::json::array incidents;
     for (const auto& incident : group_incidents(std::move(outcomes)))

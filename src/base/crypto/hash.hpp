@@ -10,11 +10,12 @@
 #include <string_view>
 
 #include "base/crypto/openssl.hpp"
+#include "base/tagged_bytes.hpp"
 #include "base/text/encoding.hpp"
 
 namespace oncegate::base {
 
-using Digest = std::array<std::uint8_t, 32>;
+using Digest = TaggedBytes<struct DigestTag, 32>;
 
 /// Computes a hash incrementally. Input is buffered, so small updates are cheap and short inputs share one OpenSSL
 /// context per thread. Not thread-safe. Throws std::runtime_error if OpenSSL fails.
@@ -25,7 +26,7 @@ class Sha256 {
         std::copy_n(bytes.data(), bytes.size(), buffer_.data() + size_);
         size_ += bytes.size();
     }
-    void update(const Digest& digest) { update({reinterpret_cast<const char*>(digest.data()), digest.size()}); }
+    void update(const Digest::Bytes& digest) { update({reinterpret_cast<const char*>(digest.data()), digest.size()}); }
     void update_byte(char byte) {
         if (size_ == buffer_.size()) flush();
         buffer_[size_++] = byte;

@@ -136,7 +136,7 @@ inline constexpr auto token_characters = [] {
     std::array<bool, 256> table{};
     for (char c = '!'; c <= '~'; ++c) {
         table[static_cast<unsigned char>(c)] =
-            is_alpha(c) || is_digit(c) || std::string_view("!#$%&'*+-.^_`|~").find(c) != std::string_view::npos;
+            is_alpha(c) || is_digit(c) || std::string_view("!#$%&'*+-.^_`|~").contains(c);
     }
     return table;
 }();

@@ -256,8 +256,8 @@ class ApiReader {
             const auto& variable = get(get(server, "variables", Kind::mapping), name, Kind::mapping);
             std::set<std::string> values{text_of(variable, "default")};
             for (const auto& value : get(variable, "enum", Kind::list).items) values.insert(value.text);
-            const bool is_segment = literal.ends_with('/') && (rest.empty() || rest.starts_with('/')) &&
-                                    values.begin()->find('/') == std::string::npos;
+            const bool is_segment =
+                literal.ends_with('/') && (rest.empty() || rest.starts_with('/')) && !values.begin()->contains('/');
             if (!name.empty() && variable.find("enum") == nullptr && (is_segment || &variable == &absent))
                 values = {fmt::format("{{{}}}", name)};
             if (urls.size() * values.size() > max_urls) {

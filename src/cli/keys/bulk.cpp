@@ -20,8 +20,6 @@ namespace json = boost::json;
 
 namespace {
 
-std::string_view action_name(BulkAction action) { return action == BulkAction::release ? "release" : "redeliver"; }
-
 /// Sorts the events of each entity from the oldest to the newest, so that a redelivered event passes none of the
 /// others.
 void sort_by_position(json::array& records) {
@@ -173,7 +171,7 @@ void print_incidents(const AdminClient& admin, const KeysOptions& options) {
 }
 
 ExitCode change_matching_records(const AdminClient& admin, const KeysOptions& options, BulkAction action) {
-    const Batch batch{action_name(action), action == BulkAction::release ? "released" : "queued for redelivery",
+    const Batch batch{base::name_of(action), action == BulkAction::release ? "released" : "queued for redelivery",
                       preview_records(admin, options.filter, action)};
     if (action == BulkAction::release && options.filter.states.empty() && !options.json && options.confirm.empty())
         std::cerr << "Without --state, only unknown outcomes are selected. Dead letters need --state undelivered.\n";

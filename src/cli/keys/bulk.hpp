@@ -4,13 +4,14 @@
 
 #include <cstdint>
 
+#include "base/enum_names.hpp"
 #include "cli/admin_client.hpp"
 #include "cli/commands.hpp"
 #include "cli/keys/api.hpp"
 
 namespace oncegate::cli {
 
-enum class BulkAction : std::uint8_t { release, redeliver };
+BOOST_DEFINE_FIXED_ENUM_CLASS(BulkAction, std::uint8_t, release, redeliver);
 
 /// Previews the change and, if it is confirmed, applies it. Returns exit_ok after a dry run or if every record was
 /// changed. Throws BadInput or AdminUnreachable only before the first change.

@@ -199,8 +199,7 @@ Task<ServerConnection::State> ServerConnection::serve_request() {
 
     if (consumer != nullptr && consumer->was_shed())
         co_return State::broken;  // It was closed while it waited for a turn.
-    auto response = complete ? handler_.handle(request) : handler_.reject(request, complete.error());
-    co_await std::move(response);
+    co_await (complete ? handler_.handle(request) : handler_.reject(request, complete.error()));
     if (request.write_failed()) co_return State::broken;
     for (std::uint64_t discarded = 0; request.is_reusable() && !request.is_read() && discarded < max_discarded_bytes;) {
         const auto part = co_await request.read(limits.body_idle, 1);

@@ -299,8 +299,7 @@ class ServerSession final : public Session {
 
     Task<void> handle(std::unique_ptr<ReceivedRequest> request) {
         const auto& error = request->head_error();
-        auto response = error ? handler_.reject(*request, *error) : handler_.handle(*request);
-        co_await std::move(response);
+        co_await (error ? handler_.reject(*request, *error) : handler_.handle(*request));
         if (request->should_discard()) request->start_discarding();
         const auto deadline = base::SteadyClock::now() + discard_timeout;
         for (std::uint64_t discarded = 0; request->should_discard() && discarded < max_discarded_body_bytes;) {

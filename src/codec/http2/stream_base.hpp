@@ -2,6 +2,7 @@
 // Body reading and writing, shared by the server side and the client side of HTTP/2.
 
 #include "base/clock.hpp"
+#include "base/result.hpp"
 #include "codec/http2/session.hpp"
 #include "codec/stream.hpp"
 
@@ -130,7 +131,7 @@ class MessageStream : public Interface, public StreamBase {
     void set_trailers(http::Fields trailers) override { outgoing_trailers_ = std::move(trailers); }
     bool write_failed() const override { return write_failed_; }
     /// HTTP/2 has no 101 response (RFC 9113, section 8.6), so no caller reaches this function.
-    net::BufferedStream& upgraded() override { std::abort(); }
+    net::BufferedStream& upgraded() override { base::fatal_error("an HTTP/2 stream cannot be upgraded"); }
 
  protected:
     using StreamBase::StreamBase;

@@ -38,8 +38,7 @@ void read_named_token_file(const Node& node, Diagnostics& errors, AdminToken& to
 }
 
 constexpr Setting<AdminToken> admin_token_settings[] = {
-    {"role", choice<&AdminToken::role, AdminRole::metrics, AdminRole::read, AdminRole::write>("metrics read write"),
-     required, "What the holder of the token may do."},
+    {"role", choice<&AdminToken::role>(), required, "What the holder of the token may do."},
     // This row precedes `file`, whose reader depends on it.
     {"optional", member<&AdminToken::is_optional>(), boolean,
      "Whether a missing file disables the token instead of being an error."},

@@ -242,10 +242,7 @@ constexpr Setting<Server> server_settings[] = {
 };
 
 constexpr Setting<Log> log_settings[] = {
-    {"level",
-     choice<&Log::level, Log::Level::debug, Log::Level::info, Log::Level::warning, Log::Level::error>(
-         "debug info warning error"),
-     "The minimum severity of messages in the error log."},
+    {"level", choice<&Log::level>(), "The minimum severity of messages in the error log."},
     {"format", choice<&Log::format, Log::Format::json, Log::Format::text>("json text"),
      "The format of the access log and the error log."},
     {"keys", choice<&Log::keys, Log::Keys::hash, Log::Keys::plain>("hash plain"),

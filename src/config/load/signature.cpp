@@ -2,6 +2,7 @@
 // the secret file is readable but does not parse it.
 
 #include <algorithm>
+#include <ranges>
 
 #include "base/text/ascii.hpp"
 #include "config/load/sections.hpp"
@@ -17,9 +18,8 @@ using core::SignatureRule;
 using Encoding = SignatureRule::Encoding;
 
 std::vector<std::string> scheme_names() {
-    std::vector<std::string> names;
-    for (const auto& rule : core::signature_schemes()) names.push_back(rule.scheme);
-    return names;
+    return core::signature_schemes() | std::views::transform(&core::SignatureRule::scheme) |
+           std::ranges::to<std::vector>();
 }
 
 void read_scheme(const Node& node, Diagnostics& errors, SignatureRule& rule) {
@@ -75,7 +75,7 @@ void check_signature_fields(const Section& section, Diagnostics& errors, const S
     if (const Node* node = section.find("separator")) {
         if (rule.separator.size() != 1 || rule.separator.find_first_of(",;:|& ") != 0)
             errors.add(*node, "must be a space or one of the characters , ; : | &");
-        else if ((rule.prefix + rule.timestamp_prefix).find(rule.separator) != std::string::npos)
+        else if ((rule.prefix + rule.timestamp_prefix).contains(rule.separator))
             errors.add(*node, "must not occur in signature.prefix or signature.timestamp_prefix");
     }
     if (rule.timestamp_prefix.empty()) return;

@@ -306,7 +306,7 @@ std::optional<std::vector<CredentialPart>> read_credentials(const Node& node, Di
 
 std::vector<std::string> identity_keywords() {
     auto keywords = part_keywords<verified_syntax>();
-    const auto names = core::enum_names(core::CallerIdentity());
+    const auto& names = base::enum_names<core::CallerIdentity>;
     keywords.insert(keywords.begin(), names.begin(), names.end());
     return keywords;
 }
@@ -356,9 +356,8 @@ void read_caller_identity(const Node& node, Diagnostics& errors, CredentialRule&
     if (node.kind != Node::Kind::list) {
         const auto value = text(node, errors);
         if (!value) return;
-        const auto names = core::enum_names(rule.identity);
-        if (const auto found = std::find(names.begin(), names.end(), *value); found != names.end()) {
-            rule.identity = static_cast<core::CallerIdentity>(found - names.begin());
+        if (const auto identity = base::parse_enum<core::CallerIdentity>(*value)) {
+            rule.identity = *identity;
             return;
         }
         errors.add(node,
@@ -380,7 +379,7 @@ void read_caller_identity(const Node& node, Diagnostics& errors, CredentialRule&
 
 std::string show_caller_identity(const CredentialRule& rule) {
     if (rule.lookup) return show_block<lookup_settings>(rule.lookup);
-    return rule.verified_by.empty() ? std::string(core::to_string(rule.identity)) : yaml_text(rule.verified_by);
+    return rule.verified_by.empty() ? std::string(base::name_of(rule.identity)) : yaml_text(rule.verified_by);
 }
 
 constexpr ValueType credential_list = list_of(one_of(part_keywords<credential_syntax>));

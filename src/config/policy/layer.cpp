@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <array>
+#include <ranges>
 
 #include "config/policy/statuses.hpp"
 #include "core/delivery/retry_schedule.hpp"
@@ -140,8 +141,7 @@ std::optional<PolicyChain> build_chain(const PolicyLayer& route, const NamedPoli
         const Node& base = *chain.back()->base_node;
         const auto value = text(base, errors);
         if (!value) return std::nullopt;
-        std::vector<std::string> names;
-        for (const auto& [name, layer] : named) names.push_back(name);
+        const auto names = named | std::views::keys | std::ranges::to<std::vector>();
         const auto found = std::ranges::find(names, *value);
         if (found == names.end()) {
             if (std::ranges::contains(core::preset_names(), *value))

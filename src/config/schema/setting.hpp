@@ -15,10 +15,11 @@
 #include <type_traits>
 #include <vector>
 
+#include "base/enum_names.hpp"
 #include "config/format.hpp"
 #include "config/schema/definition.hpp"
 #include "config/yaml/readers.hpp"
-#include "core/policy/enum_names.hpp"
+#include "core/policy/policy.hpp"
 
 namespace oncegate::config {
 
@@ -327,12 +328,12 @@ constexpr BoundType<Owner<pointer>> choice(std::string_view keywords) {
     return {one_of(keywords), {read, show}};
 }
 
-/// Returns the type of an enumeration member whose keywords are in core/policy/enum_names.
+/// Returns the type of an enumeration member whose keywords are the names of its enumerators.
 template <auto pointer>
 constexpr BoundType<Owner<pointer>> choice() {
     using Enum = std::decay_t<decltype(std::declval<Owner<pointer>>().*pointer)>;
     const auto keywords = [] {
-        const auto names = core::enum_names(Enum());
+        const auto& names = base::enum_names<Enum>;
         return std::vector<std::string>(names.begin(), names.end());
     };
     const auto read = [](const Node& node, Diagnostics& errors, Owner<pointer>& object) {

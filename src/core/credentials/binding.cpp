@@ -6,10 +6,10 @@
 #include <span>
 
 #include "base/crypto/hash.hpp"
+#include "base/enum_names.hpp"
 #include "base/text/ascii.hpp"
 #include "core/credentials/mesh_identity.hpp"
 #include "core/credentials/supplement.hpp"
-#include "core/policy/enum_names.hpp"
 #include "http/cookie.hpp"
 
 namespace oncegate::core {
@@ -205,7 +205,7 @@ std::vector<http::SetCookie> recorded_cookies(const Record& record, const Creden
 }
 
 std::string printable_name(const CredentialName& credential) {
-    auto text = std::string(to_string(credential.first));
+    auto text = std::string(base::name_of(credential.first));
     if (credential.first != CredentialKind::client_cert) text.append(":").append(credential.second);
     std::ranges::replace_if(
         text, [](char c) { return c <= ' ' || c > '~'; }, '?');

@@ -6,6 +6,7 @@
 #include <optional>
 #include <string_view>
 
+#include "base/enum_names.hpp"
 #include "base/json/document.hpp"
 #include "base/result.hpp"
 #include "core/key/fingerprint.hpp"
@@ -13,12 +14,12 @@
 
 namespace oncegate::core {
 
-enum class LookupResult : std::uint8_t {
-    identified,
+BOOST_DEFINE_FIXED_ENUM_CLASS(
+    LookupResult, std::uint8_t, identified,
     unauthorized,  ///< 401: the client must refresh its token.
     unavailable,   ///< No response, 429 or a 5xx: a later lookup may succeed.
-    unusable,      ///< Any other response, such as 403 for a narrow token, or a 200 without the ID.
-};
+    unusable       ///< Any other response, such as 403 for a narrow token, or a 200 without the ID.
+);
 
 /// What a request knows about the user of its token.
 struct LookupState {

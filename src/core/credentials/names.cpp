@@ -2,10 +2,10 @@
 
 #include <algorithm>
 #include <array>
-#include <cstdlib>
 #include <string>
 
 #include "base/remembered.hpp"
+#include "base/result.hpp"
 #include "base/text/ascii.hpp"
 #include "base/text/fold.hpp"
 #include "core/credentials/id_names.hpp"
@@ -64,7 +64,7 @@ bool pattern_matches(std::string_view pattern, std::string_view name) {
     const bool any_start = base::consume(pattern, '*');
     if (!pattern.ends_with('*')) return any_start ? name.ends_with(pattern) : name == pattern;
     pattern.remove_suffix(1);
-    return any_start ? name.find(pattern) != std::string_view::npos : name.starts_with(pattern);
+    return any_start ? name.contains(pattern) : name.starts_with(pattern);
 }
 
 NameClass classify_header(std::string_view folded) {
@@ -133,7 +133,7 @@ NameTraits traits_of(CredentialKind kind, std::string_view name) {
         case CredentialKind::query: return {classify_parameter(name)};
         case CredentialKind::client_cert: return {NameClass::secret};
     }
-    std::abort();
+    base::fatal_error("invalid enumerator");
 }
 
 bool entry_matches(const CredentialPart& entry, CredentialKind kind, std::string_view name) {

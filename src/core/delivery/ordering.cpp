@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <cstdint>
 
+#include "base/big_endian.hpp"
 #include "base/json/document.hpp"
 #include "base/json/number.hpp"
 #include "base/text/ascii.hpp"
@@ -98,10 +99,6 @@ Error missing_value(std::string_view pointer) {
     return {fmt::format("the request body has no string or number at {}", pointer)};
 }
 
-void append_big_endian(std::string& out, std::uint64_t value, unsigned bytes) {
-    while (bytes-- > 0) out.push_back(static_cast<char>(value >> (8 * bytes) & 0xFFU));
-}
-
 /// Inverts the bytes from the offset `from`, which reverses their sort order.
 void invert_bytes(std::string& bytes, std::size_t from) {
     for (auto i = from; i < bytes.size(); ++i) bytes[i] = static_cast<char>(~static_cast<unsigned char>(bytes[i]));
@@ -113,7 +110,7 @@ void append_integer(std::string& out, std::string_view digits) {
     if (negative) digits.remove_prefix(1);
     out.push_back(negative ? '-' : '0');
     const auto begin = out.size();
-    append_big_endian(out, digits.size(), sizeof(std::uint32_t));
+    base::append_big_endian(out, static_cast<std::uint32_t>(digits.size()));
     out.append(digits);
     if (negative) invert_bytes(out, begin);
 }
@@ -197,7 +194,7 @@ std::optional<std::string> timestamp_sort_key(std::string_view text) {
     auto [time, fraction] = *timestamp;
     constexpr std::uint64_t bias = 1ULL << 63;  // makes times before 1970 sort first
     std::string out;
-    append_big_endian(out, bias + static_cast<std::uint64_t>(time.time_since_epoch().count()), sizeof bias);
+    base::append_big_endian(out, bias + static_cast<std::uint64_t>(time.time_since_epoch().count()));
     while (fraction.ends_with('0')) fraction.remove_suffix(1);
     return out.append(fraction);
 }

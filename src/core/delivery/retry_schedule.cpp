@@ -1,8 +1,8 @@
 #include "core/delivery/retry_schedule.hpp"
 
 #include <algorithm>
-#include <cstdlib>
 
+#include "base/result.hpp"
 #include "core/credentials/binding.hpp"
 
 namespace oncegate::core {
@@ -39,7 +39,7 @@ DueAction due_action(const Record* record, std::int64_t created_ms) {
         case State::not_replayable:
         case State::tombstone: return {DueAction::Kind::drop, {}};
     }
-    std::abort();
+    base::fatal_error("invalid enumerator");
 }
 
 std::optional<milliseconds> delay_without_route(std::uint32_t count) {
@@ -96,7 +96,7 @@ RetryDecision decide_retry(const Policy& policy, const Fingerprint& stored, Disp
             if (sends_once(policy, stored)) return {RetryDecision::Kind::dead_letter, {}};
             return schedule_retry(*policy.completer, attempts, retry_after);
     }
-    std::abort();
+    base::fatal_error("invalid enumerator");
 }
 
 bool sends_once(const Policy& policy, const Fingerprint& stored) {

@@ -1,11 +1,11 @@
 #include "core/key/fingerprint.hpp"
 
 #include <algorithm>
-#include <cstdlib>
 
 #include <boost/endian/conversion.hpp>
 #include "base/json/canonical_hash.hpp"
 #include "base/remembered.hpp"
+#include "base/result.hpp"
 #include "base/text/ascii.hpp"
 #include "http/content_coding.hpp"
 #include "http/routing/variants.hpp"
@@ -109,7 +109,7 @@ class PartHasher {
             case FingerprintPart::Kind::body: return hash_body();
             case FingerprintPart::Kind::json: return hash_json(part.name);
         }
-        std::abort();
+        base::fatal_error("invalid enumerator");
     }
 
  private:
@@ -126,7 +126,7 @@ class PartHasher {
             case BodyComparison::bytes: return exact_digest(head_.fields, body_);
             case BodyComparison::json: return hash_json("");
         }
-        std::abort();
+        base::fatal_error("invalid enumerator");
     }
 
     base::Digest hash_content() const {

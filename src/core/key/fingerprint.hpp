@@ -3,7 +3,6 @@
 // hashed separately with SHA-256, which keeps the boundaries between parts unambiguous. The fingerprint is the hash of
 // those hashes in policy order.
 
-#include <array>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -11,6 +10,7 @@
 #include <vector>
 
 #include "base/crypto/hash.hpp"
+#include "base/tagged_bytes.hpp"
 #include "core/key/canonical.hpp"
 #include "core/policy/policy.hpp"
 #include "http/message.hpp"
@@ -18,10 +18,10 @@
 namespace oncegate::core {
 
 /// The ID under which an upstream with receipts saves its result. Idempotency-Operation has it in hexadecimal.
-using OperationId = std::array<std::uint8_t, 16>;
+using OperationId = base::TaggedBytes<struct OperationIdTag, 16>;
 
 /// The digest of the verified values that identify a caller. See core/credentials/verified_caller.
-using CallerDigest = std::array<std::uint8_t, 16>;
+using CallerDigest = base::TaggedBytes<struct CallerDigestTag, 16>;
 
 /// The fingerprint stored in a record. `spec` describes how it was computed, for example
 /// "2 auto method path header:content-type body", so that retries still match after a policy change.

@@ -6,9 +6,9 @@
 #include <boost/url/encode.hpp>
 #include <boost/url/grammar/lut_chars.hpp>
 #include <boost/url/grammar/vchars.hpp>
+#include "base/enum_names.hpp"
 #include "base/text/ascii.hpp"
 #include "core/key/fingerprint.hpp"
-#include "core/policy/enum_names.hpp"
 #include "http/form/form.hpp"
 
 namespace oncegate::core {
@@ -36,22 +36,15 @@ std::string unescape(std::string_view word) {
     return http::decode_urlencoded(word, word.size(), http::UrlencodedBytes::Plus::is_plus);
 }
 
-template <class Enum>
-std::optional<Enum> parse_enum(std::string_view word) {
-    const auto names = enum_names(Enum{});
-    const auto found = std::ranges::find(names, word);
-    return found == names.end() ? std::nullopt : std::optional(static_cast<Enum>(found - names.begin()));
-}
-
 void append_part(std::string& out, const FingerprintPart& part) {
     if (part.kind == FingerprintPart::Kind::header) return append_word(out, "header:", base::to_lower(part.name));
     if (part.kind == FingerprintPart::Kind::json) return append_word(out, "json:", part.name);
     out.push_back(' ');
-    out.append(to_string(part.kind));
+    out.append(base::name_of(part.kind));
 }
 
 std::optional<FingerprintPart> parse_spec_part(std::string_view word) {
-    const auto kind = parse_enum<FingerprintPart::Kind>(base::take_until(word, ':'));
+    const auto kind = base::parse_enum<FingerprintPart::Kind>(base::take_until(word, ':'));
     if (!kind) return std::nullopt;
     return FingerprintPart{*kind, unescape(word), *kind == FingerprintPart::Kind::header};
 }
@@ -70,7 +63,7 @@ std::string fingerprint_spec(const FingerprintRule& rule) {
     if (rule.off) return std::string(spec_off);
     std::string out(spec_version);
     out.reserve(79);  // enough for the default rule
-    out.append(" ").append(rule.is_detected_json ? spec_detected_json : std::string_view(to_string(rule.body)));
+    out.append(" ").append(rule.is_detected_json ? spec_detected_json : base::name_of(rule.body));
     for (const auto& part : rule.include) append_part(out, part);
     for (const auto& pointer : rule.ignore) append_word(out, ignore_prefix, pointer);
     return out;
@@ -86,7 +79,7 @@ std::optional<FingerprintRule> parse_fingerprint_spec(std::string_view spec) {
     if (words.size() < 2 || words[0] != spec_version) return std::nullopt;
     rule.is_detected_json = words[1] == spec_detected_json;
     const auto body =
-        rule.is_detected_json ? std::optional(BodyComparison::automatic) : parse_enum<BodyComparison>(words[1]);
+        rule.is_detected_json ? std::optional(BodyComparison::automatic) : base::parse_enum<BodyComparison>(words[1]);
     if (!body) return std::nullopt;
     rule.body = *body;
     rule.include.clear();

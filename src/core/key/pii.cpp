@@ -1,10 +1,10 @@
 #include "core/key/pii.hpp"
 
 #include <algorithm>
-#include <cstdlib>
 #include <vector>
 
 #include <chrono>
+#include "base/result.hpp"
 #include "base/text/ascii.hpp"
 
 namespace oncegate::core {
@@ -17,9 +17,7 @@ int digits_to_int(std::string_view digits) { return base::parse_integer<int>(dig
 
 // An email address is a local part, '@', and a host name with an alphabetic top-level domain.
 
-bool is_local_part_char(char c) {
-    return is_word_char(c) || std::string_view("!#$%&'*+/=?^_`{|}~.-\"").find(c) != std::string_view::npos;
-}
+bool is_local_part_char(char c) { return is_word_char(c) || std::string_view("!#$%&'*+/=?^_`{|}~.-\"").contains(c); }
 
 /// Returns true if `text` starts with a host name whose last label is two or more letters, such as "example.com".
 bool begins_with_host(std::string_view text) {
@@ -185,7 +183,7 @@ std::string_view describe(PersonalData kind) {
         case PersonalData::us_social_security: return "a US social security number";
         case PersonalData::korean_registration: return "a Korean resident registration number";
     }
-    std::abort();
+    base::fatal_error("invalid enumerator");
 }
 
 }  // namespace oncegate::core

@@ -2,11 +2,11 @@
 
 #include <algorithm>
 #include <array>
-#include <cstdlib>
 #include <cstring>
 #include <vector>
 
 #include "base/json/document.hpp"
+#include "base/result.hpp"
 #include "base/text/ascii.hpp"
 #include "base/text/encoding.hpp"
 #include "base/text/fold.hpp"
@@ -130,7 +130,7 @@ std::string fold_candidate(std::string_view name, std::string_view field) {
     const auto start = name.substr(0, max_bytes);
     auto folded = fold_field(start);
     const bool is_decided = name.size() <= max_bytes || folded.size() > field.size() + incomplete_escape_bytes ||
-                            base::fold(start).find('\0') != std::string::npos;
+                            base::fold(start).contains('\0');
     return is_decided ? std::move(folded) : std::string(field);
 }
 
@@ -240,7 +240,7 @@ ExtractedKey extract_json(std::string_view body, std::string_view pointer) {
         case base::JsonText::Kind::number:
         case base::JsonText::Kind::string: return {ExtractedKey::Kind::found, std::move(found.value)};
     }
-    std::abort();
+    base::fatal_error("invalid enumerator");
 }
 
 ExtractedKey extract_form(const http::RequestHead& head, std::string_view body, std::string_view name) {
@@ -294,7 +294,7 @@ ExtractedKey extract(const KeyLocation& location, const http::RequestHead& head,
         case KeyLocation::Kind::form: return extract_from_body(location, head, body);
         case KeyLocation::Kind::signed_content: return {};
     }
-    std::abort();
+    base::fatal_error("invalid enumerator");
 }
 
 std::optional<std::string> form_methods(const http::RequestHead& head, std::string_view body) {

@@ -7,8 +7,8 @@
 #include <boost/url/encode.hpp>
 #include <boost/url/grammar/lut_chars.hpp>
 #include <boost/url/grammar/vchars.hpp>
-#include <cstdlib>
 
+#include "base/result.hpp"
 #include "base/text/ascii.hpp"
 
 namespace oncegate::core {
@@ -80,7 +80,7 @@ GrpcCode grpc_code(const Problem& problem) {
         case ProblemKind::no_route: return GrpcCode::unimplemented;
         case ProblemKind::bad_request: return status == 408 ? GrpcCode::deadline_exceeded : GrpcCode::invalid_argument;
     }
-    std::abort();
+    base::fatal_error("invalid enumerator");
 }
 
 /// Percent-encodes `text` as the protocol requires for grpc-message.

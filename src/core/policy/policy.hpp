@@ -12,6 +12,7 @@
 #include <string_view>
 #include <vector>
 
+#include "base/enum_names.hpp"
 #include "core/policy/error_template.hpp"
 #include "http/routing/route_table.hpp"
 
@@ -79,12 +80,14 @@ class StatusSet {
     std::bitset<600> assumed_;  ///< A subset of `bits_`.
 };
 
-enum class Mode : std::uint8_t { enforce, observe, off };
+BOOST_DEFINE_FIXED_ENUM_CLASS(Mode, std::uint8_t, enforce, observe, off);
 
-enum class KeySyntax : std::uint8_t { string, bare, any };
+BOOST_DEFINE_FIXED_ENUM_CLASS(KeySyntax, std::uint8_t, string, bare, any);
+
+BOOST_DEFINE_FIXED_ENUM_CLASS(KeyLocationKind, std::uint8_t, header, query, json, form, signed_content);
 
 struct KeyLocation {
-    enum class Kind : std::uint8_t { header, query, json, form, signed_content };
+    using Kind = KeyLocationKind;
     Kind kind = Kind::header;
     std::string name;  ///< Field name, parameter name or JSON pointer; empty for `signed_content`.
 
@@ -139,7 +142,7 @@ bool has_kind(const std::vector<Part>& parts, typename Part::Kind kind) {
 }
 
 /// Records store the numeric values.
-enum class CredentialKind : std::uint8_t { header, cookie, query, client_cert };
+BOOST_DEFINE_FIXED_ENUM_CLASS(CredentialKind, std::uint8_t, header, cookie, query, client_cert);
 
 /// An entry of `credentials.include` or `credentials.ignore`.
 struct CredentialPart {
@@ -157,10 +160,10 @@ enum class CredentialSet : std::uint8_t {
 };
 
 /// What the operator has declared about the identity of a caller whose token names no user.
-enum class CallerIdentity : std::uint8_t {
-    unknown,       ///< Two tokens may belong to one caller.
-    static_token,  ///< A caller's token never changes, so two tokens belong to two callers.
-};
+BOOST_DEFINE_FIXED_ENUM_CLASS(CallerIdentity, std::uint8_t,
+                              unknown,      ///< Two tokens may belong to one caller.
+                              static_token  ///< A caller's token never changes, so two tokens belong to two callers.
+);
 
 /// The mapping form of `credentials.identity`. See core/credentials/identity_lookup.
 struct IdentityLookup {
@@ -188,8 +191,12 @@ struct CredentialRule {
     bool shares_random_keys() const { return largest_set == CredentialSet::all; }
 };
 
+/// Records store the names.
+BOOST_DEFINE_FIXED_ENUM_CLASS(FingerprintPartKind, std::uint8_t, method, path, query, header, body, json, host,
+                              operation);
+
 struct FingerprintPart {
-    enum class Kind : std::uint8_t { method, path, query, header, body, json, host, operation };
+    using Kind = FingerprintPartKind;
     Kind kind = Kind::body;
     std::string name;  ///< Header name or JSON pointer.
     /// Set by the `?` suffix. It does not affect the fingerprint: a missing value is always allowed, and hashes
@@ -199,7 +206,12 @@ struct FingerprintPart {
     friend bool operator==(const FingerprintPart&, const FingerprintPart&) = default;
 };
 
-enum class BodyComparison : std::uint8_t { automatic, bytes, json };
+/// Records store the names.
+BOOST_DEFINE_FIXED_ENUM_CLASS(BodyComparison, std::uint8_t, automatic, bytes, json);
+
+constexpr std::string_view spelling(BodyComparison value, std::string_view identifier) {
+    return value == BodyComparison::automatic ? "auto" : identifier;
+}
 
 struct FingerprintRule {
     bool off = false;  ///< `fingerprint: off`: all requests with the same key match.
@@ -217,8 +229,10 @@ struct FingerprintRule {
     bool is_detected_json = false;
 };
 
+BOOST_DEFINE_FIXED_ENUM_CLASS(InFlightAction, std::uint8_t, reject, wait);
+
 struct InFlightRule {
-    enum class Action : std::uint8_t { reject, wait };
+    using Action = InFlightAction;
     /// With Action::wait: the maximum number of waiting requests per key and process.
     static constexpr std::size_t max_waiters = 100;
     static constexpr milliseconds retry_after{1000};
@@ -227,7 +241,7 @@ struct InFlightRule {
     milliseconds wait{0};  ///< With Action::wait: maximum time that a duplicate waits.
 };
 
-enum class UnknownOutcomeRule : std::uint8_t { hold, ask, retry, fail };
+BOOST_DEFINE_FIXED_ENUM_CLASS(UnknownOutcomeRule, std::uint8_t, hold, ask, retry, fail);
 /// The minimum Retry-After for `unknown_outcome: hold`. An operator must resolve the record, which takes time.
 inline constexpr milliseconds held_retry_after{30'000};
 
@@ -272,16 +286,20 @@ struct RecordRule {
 /// The response header that marks a replay.
 inline constexpr std::string_view replay_marker = "Idempotent-Replayed";
 
+BOOST_DEFINE_FIXED_ENUM_CLASS(ReplayContent, std::uint8_t, stored, refresh);
+
+BOOST_DEFINE_FIXED_ENUM_CLASS(ReplayDate, std::uint8_t, original, now);
+
 struct ReplayRule {
-    enum class Content : std::uint8_t { stored, refresh };
-    enum class Date : std::uint8_t { original, now };
+    using Content = ReplayContent;
+    using Date = ReplayDate;
     Content mode = Content::stored;
     Date date = Date::original;  ///< Only a preset sets this.
     std::vector<std::string> exclude_headers;
 };
 
-enum class AfterTtl : std::uint8_t { execute, reject };
-enum class StoreDown : std::uint8_t { reject, pass };
+BOOST_DEFINE_FIXED_ENUM_CLASS(AfterTtl, std::uint8_t, execute, reject);
+BOOST_DEFINE_FIXED_ENUM_CLASS(StoreDown, std::uint8_t, reject, pass);
 
 /// The schedule for background retries. With `unknown_outcome: retry`, the proxy resends requests that the client does
 /// not retry. With `delivery: async`, it also resends requests that the upstream did not accept.
@@ -297,7 +315,7 @@ struct CompleterRule {
 };
 
 /// Whether the client waits for the upstream response or is acknowledged once its request is durably stored.
-enum class Delivery : std::uint8_t { sync, async };
+BOOST_DEFINE_FIXED_ENUM_CLASS(Delivery, std::uint8_t, sync, async);
 
 /// The fixed response that acknowledges a request queued for asynchronous delivery.
 struct AcceptedResponse {

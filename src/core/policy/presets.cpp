@@ -1,5 +1,6 @@
 #include "core/policy/presets.hpp"
 
+#include <ranges>
 #include <utility>
 
 #include "core/key/syntax.hpp"
@@ -164,9 +165,7 @@ std::optional<Policy> preset(std::string_view name) {
 }
 
 std::vector<std::string> preset_names() {
-    std::vector<std::string> names;
-    for (const auto& candidate : presets) names.emplace_back(candidate.name);
-    return names;
+    return presets | std::views::transform(&Preset::name) | std::ranges::to<std::vector<std::string>>();
 }
 
 }  // namespace oncegate::core

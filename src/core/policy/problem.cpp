@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <array>
 #include <boost/json.hpp>
+#include <ranges>
 
 namespace oncegate::core {
 namespace {
@@ -133,9 +134,7 @@ std::string_view title(ProblemKind kind) { return entry(kind).title; }
 std::string_view explanation(ProblemKind kind) { return entry(kind).explanation; }
 
 std::vector<ProblemKind> all_problem_kinds() {
-    std::vector<ProblemKind> kinds;
-    for (const auto& row : problem_table) kinds.push_back(row.kind);
-    return kinds;
+    return problem_table | std::views::transform(&Entry::kind) | std::ranges::to<std::vector>();
 }
 
 ProblemResponse render(const Problem& problem, std::string_view policy_page, ErrorFormat format) {

@@ -12,47 +12,42 @@ namespace {
 
 struct CauseDescription {
     Cause::Kind kind;
-    std::string_view name;  ///< Records store it, so it must not change.
     std::string_view text;
 };
 
 constexpr auto cause_descriptions = std::to_array<CauseDescription>({
-    {Cause::Kind::none, "", ""},
-    {Cause::Kind::other, "other", ""},
-    {Cause::Kind::unreachable, "unreachable", "the upstream could not be reached"},
-    {Cause::Kind::pool_full, "pool_full", "the connection pool was full"},
-    {Cause::Kind::broken, "broken", "the upstream connection failed after the request was sent"},
-    {Cause::Kind::timeout, "timeout", "the upstream timed out"},
-    {Cause::Kind::status, "status", "the upstream returned status "},
-    {Cause::Kind::grpc_status, "grpc_status", "the upstream's gRPC status was "},
-    {Cause::Kind::lease_expired, "lease_expired", "lease expired"},
-    {Cause::Kind::no_owner, "no_owner", "no owner: the previous process ended during this request"},
-    {Cause::Kind::claim_failed, "claim_failed", "store error while claiming the key"},
-    {Cause::Kind::probe_pending, "probe_pending",
-     "outcome probe found no result, but the upstream may still be processing the request"},
-    {Cause::Kind::probe_failed, "probe_failed",
-     "outcome probe could not determine whether the upstream executed the request"},
-    {Cause::Kind::no_store, "no_store", "the response has Cache-Control: no-store"},
-    {Cause::Kind::too_large, "too_large",
-     "the response is larger than record.body_limit, or its body could not be stored"},
-    {Cause::Kind::superseded, "superseded", "dropped: a newer message for the same entity was already sent"},
-    {Cause::Kind::resolved, "resolved", "resolved by an operator"},
-    {Cause::Kind::waiting, "waiting", "waiting for an earlier message of the same entity"},
-    {Cause::Kind::next_in_order, "next_in_order", "no earlier message is queued"},
-    {Cause::Kind::sending, "sending", "delivery started, but no result was recorded"},
-    {Cause::Kind::no_effect, "no_effect", "the last attempt had no effect"},
-    {Cause::Kind::requeued, "requeued",
+    {Cause::Kind::none, ""},
+    {Cause::Kind::other, ""},
+    {Cause::Kind::unreachable, "the upstream could not be reached"},
+    {Cause::Kind::pool_full, "the connection pool was full"},
+    {Cause::Kind::broken, "the upstream connection failed after the request was sent"},
+    {Cause::Kind::timeout, "the upstream timed out"},
+    {Cause::Kind::status, "the upstream returned status "},
+    {Cause::Kind::grpc_status, "the upstream's gRPC status was "},
+    {Cause::Kind::lease_expired, "lease expired"},
+    {Cause::Kind::no_owner, "no owner: the previous process ended during this request"},
+    {Cause::Kind::claim_failed, "store error while claiming the key"},
+    {Cause::Kind::probe_pending, "outcome probe found no result, but the upstream may still be processing the request"},
+    {Cause::Kind::probe_failed, "outcome probe could not determine whether the upstream executed the request"},
+    {Cause::Kind::no_store, "the response has Cache-Control: no-store"},
+    {Cause::Kind::too_large, "the response is larger than record.body_limit, or its body could not be stored"},
+    {Cause::Kind::superseded, "dropped: a newer message for the same entity was already sent"},
+    {Cause::Kind::resolved, "resolved by an operator"},
+    {Cause::Kind::waiting, "waiting for an earlier message of the same entity"},
+    {Cause::Kind::next_in_order, "no earlier message is queued"},
+    {Cause::Kind::sending, "delivery started, but no result was recorded"},
+    {Cause::Kind::no_effect, "the last attempt had no effect"},
+    {Cause::Kind::requeued,
      "the request was returned to the delivery queue before this attempt was sent to the upstream"},
-    {Cause::Kind::busy, "busy", "delivery postponed because another attempt to send this request was in progress"},
-    {Cause::Kind::backlog, "backlog", "delivery postponed because too many requests were waiting for the upstream"},
-    {Cause::Kind::route_missing, "route_missing", "the route was removed or no longer stores requests"},
-    {Cause::Kind::unreadable, "unreadable", "the stored request cannot be decoded"},
-    {Cause::Kind::token_conflict, "token_conflict", "an equal request used the key with another token"},
-    {Cause::Kind::redelivered, "redelivered", "redelivery requested by an operator"},
-    {Cause::Kind::resent, "resent", "the sender resent the message"},
-    {Cause::Kind::order_check, "order_check",
-     "the request was returned to the delivery queue before its order was checked"},
-    {Cause::Kind::passed, "passed", "a newer message for the same entity has passed it"},
+    {Cause::Kind::busy, "delivery postponed because another attempt to send this request was in progress"},
+    {Cause::Kind::backlog, "delivery postponed because too many requests were waiting for the upstream"},
+    {Cause::Kind::route_missing, "the route was removed or no longer stores requests"},
+    {Cause::Kind::unreadable, "the stored request cannot be decoded"},
+    {Cause::Kind::token_conflict, "an equal request used the key with another token"},
+    {Cause::Kind::redelivered, "redelivery requested by an operator"},
+    {Cause::Kind::resent, "the sender resent the message"},
+    {Cause::Kind::order_check, "the request was returned to the delivery queue before its order was checked"},
+    {Cause::Kind::passed, "a newer message for the same entity has passed it"},
 });
 
 const CauseDescription& description_of(Cause::Kind kind) {
@@ -68,11 +63,8 @@ bool Cause::is_timeout() const {
     return kind == Kind::timeout || status == 504 || status == 524;
 }
 
-std::string_view cause_name(Cause::Kind kind) { return description_of(kind).name; }
-
 Cause::Kind cause_kind(std::string_view name) {
-    const auto* found = std::ranges::find(cause_descriptions, name, &CauseDescription::name);
-    return found == cause_descriptions.end() ? Cause::Kind::other : found->kind;
+    return base::parse_enum<Cause::Kind>(name).value_or(Cause::Kind::other);
 }
 
 std::string cause_text(const Cause& cause) {

@@ -1,5 +1,6 @@
 #include "core/record/decide.hpp"
 
+#include "base/result.hpp"
 #include "core/delivery/retry_schedule.hpp"
 #include "core/record/cause.hpp"
 
@@ -25,7 +26,7 @@ Action decide_unknown(const Policy& policy, const Record& record) {
             return TakeOver{};
         case UnknownOutcomeRule::fail: return RecordFailure{};
     }
-    std::abort();
+    base::fatal_error("invalid enumerator");
 }
 
 }  // namespace
@@ -47,7 +48,7 @@ Action decide(const Policy& policy, const OwnRecord& record, bool may_wait) {
         case State::not_replayable: return Reject{ProblemKind::not_replayable};
         case State::tombstone: break;
     }
-    std::abort();
+    base::fatal_error("the state of the record allows no decision");
 }
 
 bool occupies_key(const Policy& policy, const Record& record) {

@@ -60,7 +60,7 @@ GuardId make_guard_id(const CredentialSource& source, const std::vector<ScopeVal
             hash.update_prefixed(value);
         }
     }
-    return hash.finish();
+    return GuardId(hash.finish());
 }
 
 bool keeps_guard(const Policy& policy, const GuardId& guard, const Record& holder) {

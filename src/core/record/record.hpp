@@ -2,7 +2,6 @@
 // The stored state of one key. ARCHITECTURE.md describes the states under "Record states".
 // Times are Unix milliseconds on the store's clock and must not be compared with any other clock.
 
-#include <array>
 #include <cstddef>
 #include <cstdint>
 #include <cstring>
@@ -10,6 +9,8 @@
 #include <optional>
 #include <string>
 
+#include "base/enum_names.hpp"
+#include "base/tagged_bytes.hpp"
 #include "core/key/fingerprint.hpp"
 #include "core/record/cause.hpp"
 #include "http/message.hpp"
@@ -18,14 +19,14 @@
 namespace oncegate::core {
 
 /// The primary key of a record: a hash of the scope and the idempotency key. See make_record_id().
-using RecordId = std::array<std::uint8_t, 32>;
+using RecordId = base::TaggedBytes<struct RecordIdTag, 32>;
 
 /// The primary key of a guard. See core/record/guard.
-using GuardId = RecordId;
+using GuardId = base::TaggedBytes<struct GuardIdTag, 32>;
 
 /// A hash function for unordered containers. It skips the leading bytes, which all IDs in a scope share.
 struct RecordIdHash {
-    std::size_t operator()(const RecordId& id) const noexcept {
+    std::size_t operator()(const RecordId::Bytes& id) const noexcept {
         std::size_t hash = 0;
         std::memcpy(&hash, id.data() + 16, sizeof hash);
         return hash;
@@ -33,15 +34,17 @@ struct RecordIdHash {
 };
 
 /// An unguessable token that the owner of a claim generates and includes in every write to the record.
-using OwnerToken = std::array<std::uint8_t, 16>;
+using OwnerToken = base::TaggedBytes<struct OwnerTokenTag, 16>;
 
-enum class State : std::uint8_t {
+/// Records store the names.
+BOOST_DEFINE_FIXED_ENUM_CLASS(
+    State, std::uint8_t,
     in_flight,       ///< Claimed, and the lease has not expired.
     unknown,         ///< The attempt failed or its lease expired; the request may have been executed.
     completed,       ///< The response is recorded.
     not_replayable,  ///< Executed, but the response was not stored (too large, or no-store).
-    tombstone,       ///< Expired, and retained only to detect reuse of the key.
-};
+    tombstone        ///< Expired, and retained only to detect reuse of the key.
+);
 
 /// A recorded final response. It is immutable once stored, so threads can share it.
 struct StoredResponse {

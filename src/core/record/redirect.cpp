@@ -56,7 +56,7 @@ std::string escape_invalid(std::string_view path) {
     std::string out;
     for (const char c : path) {
         const auto byte = static_cast<unsigned char>(c);
-        const bool is_invalid = byte >= 0x80 || std::string_view(" \"<>[]^`{|}").find(c) != std::string_view::npos;
+        const bool is_invalid = byte >= 0x80 || std::string_view(" \"<>[]^`{|}").contains(c);
         out += is_invalid ? fmt::format("%{:02X}", byte) : std::string(1, c);
     }
     return out;

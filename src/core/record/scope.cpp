@@ -5,6 +5,7 @@
 #include <boost/json/value.hpp>
 #include <cmath>
 
+#include "base/result.hpp"
 #include "base/text/ascii.hpp"
 #include "http/cookie.hpp"
 #include "http/routing/route_table.hpp"
@@ -70,7 +71,7 @@ std::optional<std::string> read_scope_part(const ScopePart& part, const ScopeSou
         case ScopePart::Kind::auth:
             return source.authorization == nullptr ? std::nullopt : field_value(*source.authorization, part.name);
     }
-    std::abort();
+    base::fatal_error("invalid enumerator");
 }
 
 base::Sha256 hash_scope(const std::vector<ScopeValue>& scope) {
@@ -107,7 +108,7 @@ std::string scope_part_name(const ScopePart& part) {
         case ScopePart::Kind::client_ip: return "client_ip";
         case ScopePart::Kind::auth: return "auth:" + part.name;
     }
-    std::abort();
+    base::fatal_error("invalid enumerator");
 }
 
 Result<std::vector<ScopeValue>, Error> read_scope(const std::vector<ScopePart>& parts, const ScopeSource& source) {
@@ -162,7 +163,7 @@ ScopePrefix scope_prefix(const std::vector<ScopeValue>& scope) {
 
 RecordId make_record_id(const std::vector<ScopeValue>& scope, std::string_view key) {
     auto hash = hash_scope(scope);
-    RecordId id = hash.finish();  // Only the scope prefix of this digest is kept.
+    RecordId id(hash.finish());  // Only the scope prefix of this digest is kept.
     hash.update("k");
     hash.update_prefixed(key);
     std::copy_n(hash.finish().begin(), id.size() - sizeof(ScopePrefix), id.begin() + sizeof(ScopePrefix));

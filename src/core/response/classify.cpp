@@ -1,7 +1,6 @@
 #include "core/response/classify.hpp"
 
-#include <cstdlib>
-
+#include "base/result.hpp"
 #include "base/text/ascii.hpp"
 #include "core/policy/grpc.hpp"
 
@@ -94,7 +93,7 @@ Disposition classify_response(const Policy& policy, const UpstreamResponse& resp
         case Meaning::unknown:
         case Meaning::lacks_evidence: return classify_unknown(policy, response.storability);
     }
-    std::abort();
+    base::fatal_error("invalid enumerator");
 }
 
 Disposition classify_async(const Policy& policy, UpstreamResponse response) {
@@ -211,7 +210,7 @@ Cause cause_of(const UpstreamOutcome& outcome) {
         case Failure::Cause::broken: return {Cause::Kind::broken};
         case Failure::Cause::timeout: return {Cause::Kind::timeout};
     }
-    std::abort();
+    base::fatal_error("invalid enumerator");
 }
 
 }  // namespace oncegate::core

@@ -351,8 +351,7 @@ Task<void> DeliveryJob::give_up(core::Cause::Kind reason) {
     const core::Cause cause{reason};
     request_.warn("delivery on route", fmt::format("request marked as a dead letter: {}; key_hash {}",
                                                    core::cause_text(cause), info_.key_hash));
-    auto ending = return_to_queue(std::move(message_), std::nullopt, cause.kind, request_.process.log);
-    co_await std::move(ending);
+    co_await return_to_queue(std::move(message_), std::nullopt, cause.kind, request_.process.log);
     log(DeliveryLabel::undelivered);
 }
 
@@ -366,7 +365,7 @@ Task<void> DeliveryJob::drop_superseded() {
 }
 
 void DeliveryJob::log(DeliveryLabel result) {
-    info_.delivery = telemetry::name_of(result);
+    info_.delivery = base::name_of(result);
     ++request_.metrics().deliveries[result];
     proxy::log_request_end(request_.process, request_.config(), stored_.head, nullptr, info_);
 }

@@ -198,8 +198,7 @@ Task<void> DeliveryScheduler::deliver_new(QueuedRequest message) {
         co_await run_job(*config, *index, std::move(message));
     } else {
         message.request.reset();
-        auto ending = return_to_queue(std::move(message), milliseconds(0), core::Cause::Kind::backlog, process_.log);
-        co_await std::move(ending);
+        co_await return_to_queue(std::move(message), milliseconds(0), core::Cause::Kind::backlog, process_.log);
         held.expect(entity);
     }
     poll_if_room(route_id);

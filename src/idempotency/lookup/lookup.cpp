@@ -51,7 +51,7 @@ void report_lookup(const UserQuery& query, const LookupOutcome& outcome) {
     if (result == core::LookupResult::identified) return;
     // The subject selects the limit on the rate, so that expired tokens cannot hide a wrong setting.
     request.warn(
-        fmt::format("{} identity lookup on route", telemetry::name_of(result)),
+        fmt::format("{} identity lookup on route", base::name_of(result)),
         fmt::format("GET {} named no user, because {}; see credentials.identity", query.head.target, outcome.cause));
 }
 
@@ -78,7 +78,7 @@ bool adopt_cached(const UserQuery& query) {
 /// Like ask_upstream(), but uses the lookup of a concurrent request if there is one.
 Task<LookupOutcome> ask_or_follow(const UserQuery& query) {
     auto& shared = query.engine.shared;
-    auto role = shared.pending_lookups.join(query.key, query.engine.executor);
+    auto role = shared.pending_lookups.join(core::RecordId(query.key), query.engine.executor);
     auto* follower = std::get_if<SingleFlight::Follower>(&role);
     if (follower == nullptr) co_return co_await ask_upstream(query);
     co_await follower->wait(LookupTurns::longest_wait + lookup_timeout);

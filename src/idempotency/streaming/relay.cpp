@@ -90,8 +90,7 @@ Task<bool> ResponseRelay::push_to_file(std::string_view data) {
     writing.splice(writing.end(), queue_, std::prev(queue_.end()));
     bool is_written = false;
     const auto append = [&] { is_written = !segment.data.append(data); };
-    auto job = request_.worker_config.file_queue().run(append, proxy::file_queue_timeout, request_.client_id());
-    co_await std::move(job);
+    co_await request_.worker_config.file_queue().run(append, proxy::file_queue_timeout, request_.client_id());
     queue_.splice(queue_.end(), writing);
     if (request_.client.disconnected()) pop_segment();  // discard() may have missed this segment.
     co_return is_written;

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <ranges>
 #include <vector>
 
 #include "base/clock.hpp"
@@ -60,8 +61,7 @@ Task<JwtResult> verify_with_refresh(const RequestContext& request, std::string_v
         const bool current = std::ranges::all_of(providers, &RemoteKeys::is_current);
         // The query is read first. If another thread then replaces the keys, the new entry is never found.
         const auto query = token_query(request, token);
-        std::vector<base::SharedTokenKeys> fetched;
-        for (const auto* provider : providers) fetched.push_back(provider->keys());
+        const auto fetched = providers | std::views::transform(&RemoteKeys::keys) | std::ranges::to<std::vector>();
         auto claims = request.worker_config.token_cache().verify(query, token_time(), fetched);
         if (claims) co_return std::move(*claims);
 

@@ -63,8 +63,7 @@ Task<std::optional<http::RequestHead>> head_for_delivery(const RouteContext& req
     const auto sign = [&](std::string_view bytes) {
         core::renew_signature(*rule, secrets, head.fields, bytes, signature_time());
     };
-    auto signing = inspect_body(request, nullptr, body, sign);
-    const auto is_signed = co_await std::move(signing);
+    const auto is_signed = co_await inspect_body(request, nullptr, body, sign);
     if (!is_signed) co_return std::nullopt;
     co_return std::move(head);
 }

@@ -104,8 +104,7 @@ class Router {
 
     static Task<CallResult> run_on(std::shared_ptr<Batcher> batcher, Call call) {
         if (!batcher->store) co_return closed_error();
-        auto running = batcher->store->submit(std::move(call));
-        co_return co_await std::move(running);
+        co_return co_await batcher->store->submit(std::move(call));
     }
 
     Task<CallResult> send(const std::shared_ptr<Node>& node, NodeAccess access, Call&& call) {
@@ -143,14 +142,12 @@ class Router {
     /// records.
     static Task<CallResult> run_without_placement(Self self, Call command) {
         if (!self->main_) co_return closed_error();
-        auto first = self->main_->submit(Call(command));
-        auto result = co_await std::move(first);
+        auto result = co_await self->main_->submit(Call(command));
         const auto* error = std::get_if<StoreError>(&result);
         if (error == nullptr || error->certainty == StoreError::Certainty::uncertain || !self->main_ ||
             !self->database_.placement())
             co_return result;
-        auto second = self->submit(self, std::move(command));
-        co_return co_await std::move(second);
+        co_return co_await self->submit(self, std::move(command));
     }
 
     /// Runs a command that needs the results of all partitions.
@@ -191,8 +188,7 @@ class Router {
             if (node->access() == NodeAccess::unavailable || std::ranges::contains(failed, node.get())) continue;
             command.partition = partition;
             command.limit = std::is_same_v<C, Reap> ? std::min(remaining, max_partition_reap) : remaining;
-            auto running = self->send(node, command);
-            auto result = co_await std::move(running);
+            auto result = co_await self->send(node, command);
             if (auto* output = std::get_if<typename C::Output>(&result)) {
                 has_succeeded = true;
                 remaining -= std::min(remaining, add(*output));
@@ -234,8 +230,7 @@ class Router {
 
     static Task<CallResult> probe_coordinator(Self self) {
         if (!self->main_) co_return closed_error();
-        auto running = self->main_->submit(Probe());
-        co_return co_await std::move(running);
+        co_return co_await self->main_->submit(Probe());
     }
 
     /// Decides how a node is reached: directly if that works, or else through the coordinator. The probe through the
@@ -245,8 +240,7 @@ class Router {
         for (int tries = 0;; ++tries) {
             const std::int64_t started_at = node->started_at;
             if (started_at != 0) {
-                auto running = self->send(node, NodeAccess::direct, probe);
-                auto result = co_await std::move(running);
+                auto result = co_await self->send(node, NodeAccess::direct, probe);
                 const auto* error = std::get_if<StoreError>(&result);
                 if (error == nullptr) node->set_access(NodeAccess::direct, "");
                 if (error == nullptr || error->kind == StoreError::Kind::overloaded) co_return result;
@@ -255,8 +249,7 @@ class Router {
                 if (node->access() == NodeAccess::direct && is_node_failure(error))
                     node->set_access(NodeAccess::unavailable, direct_error);
             }
-            auto running = self->send(node, NodeAccess::through_coordinator, probe);
-            auto result = co_await std::move(running);
+            auto result = co_await self->send(node, NodeAccess::through_coordinator, probe);
             const auto* error = std::get_if<StoreError>(&result);
             if (is_node_failure(error)) {
                 node->set_access(NodeAccess::unavailable, error->detail);
@@ -331,7 +324,7 @@ std::optional<RecordId> routing_id(const Call& call) {
         else if constexpr (requires { alternative.token; })
             return alternative.token.id;
         else if constexpr (requires { alternative.id; })
-            return alternative.id;
+            return RecordId(alternative.id);
         else
             return std::nullopt;
     };

@@ -95,8 +95,7 @@ class EncryptedStore final : public Store {
     }
 
     Task<CallResult> read_chunk(GetChunk operation) {
-        auto read = inner_->submit(Call(operation));
-        auto outcome = co_await std::move(read);
+        auto outcome = co_await inner_->submit(Call(operation));
         auto* chunk = std::get_if<std::optional<std::string>>(&outcome);
         if (chunk == nullptr || !*chunk) co_return outcome;
         if (const auto result = open(operation, **chunk); !result) co_return report(result.error());

@@ -8,6 +8,7 @@
 #include <climits>
 #include <optional>
 
+#include "base/big_endian.hpp"
 #include "store/record_codec.hpp"
 
 namespace oncegate::store {
@@ -25,10 +26,10 @@ std::string associated_data(std::string_view header, const AssociatedData& part)
     out.append(header);
     out.push_back(static_cast<char>(part.kind));
     out.append(part.id.begin(), part.id.end());
-    append_big_endian(out, static_cast<std::uint64_t>(part.created_ms));
-    append_big_endian(out, part.attempt);
-    append_big_endian(out, part.number);
-    append_big_endian(out, part.body_bytes);
+    base::append_big_endian(out, static_cast<std::uint64_t>(part.created_ms));
+    base::append_big_endian(out, part.attempt);
+    base::append_big_endian(out, part.number);
+    base::append_big_endian(out, part.body_bytes);
     return out;
 }
 

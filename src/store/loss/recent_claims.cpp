@@ -31,6 +31,7 @@ Task<CallResult> track_claim(RecentClaims& claims, RecentClaim claim, Task<CallR
     co_return result;
 }
 
+/// Does not forward peek(), because the cache is the outermost store.
 class TrackedStore final : public Store {
  public:
     TrackedStore(std::unique_ptr<Store> store, RecentClaims& claims) : inner_(std::move(store)), claims_(claims) {}
@@ -47,7 +48,6 @@ class TrackedStore final : public Store {
         return inner_->submit(std::move(call));
     }
 
-    std::shared_ptr<const Record> peek(const RecordId& id) override { return inner_->peek(id); }
     bool reachable() const override { return inner_->reachable(); }
     void disconnect() override { inner_->disconnect(); }
 

@@ -154,8 +154,7 @@ class PgBackend final : public Backend, private QueryRunner {
     }
 
     Task<std::vector<CallResult>> apply_command(const Call& command) {
-        auto running = run_in_partition(command);
-        auto result = co_await std::move(running);
+        auto result = co_await run_in_partition(command);
         std::vector<CallResult> results;
         results.push_back(std::move(result));
         co_return results;

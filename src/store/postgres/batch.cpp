@@ -48,7 +48,7 @@ struct AddQueries {
     template <class... Values>
     void add_schedule(Sql statement, const RecordId& id, const Schedule& next, const Values&... values) const {
         queries.push_back(make_query(statement, id, next.unless_dead_lettered, next.after.value_or(milliseconds(0)),
-                                     !next.after, PgText(core::cause_name(next.cause.kind)), next.cause.status,
+                                     !next.after, PgText(base::name_of(next.cause.kind)), next.cause.status,
                                      PgText(next.cause.note), next.tries, next.maybe_executed, next.missing_route_count,
                                      values...));
     }
@@ -60,11 +60,11 @@ struct AddQueries {
     void operator()(const MarkUnknown& op) const {
         if (op.schedule) {
             return add_schedule(Sql::end_delivery, op.token.id, *op.schedule, op.token.owner, op.token.attempt,
-                                PgText(core::cause_name(op.cause.kind)), op.cause.status, PgText(op.cause.note));
+                                PgText(base::name_of(op.cause.kind)), op.cause.status, PgText(op.cause.note));
         }
         const auto& earlier = op.restore_attempt;
-        add(Sql::mark_unknown, op.token, PgText(core::cause_name(op.cause.kind)), op.cause.status,
-            PgText(op.cause.note), earlier ? std::optional(earlier->owner) : std::nullopt,
+        add(Sql::mark_unknown, op.token, PgText(base::name_of(op.cause.kind)), op.cause.status, PgText(op.cause.note),
+            earlier ? std::optional(earlier->owner) : std::nullopt,
             earlier ? std::optional(earlier->attempt) : std::nullopt,
             earlier ? std::optional(earlier->lease_until_ms) : std::nullopt,
             earlier ? std::optional(PgText(earlier->instance)) : std::nullopt);

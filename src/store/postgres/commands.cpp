@@ -174,8 +174,7 @@ Task<StoreResult<std::vector<RecordId>>> find_running_holders(QueryRunner& datab
 
 Task<CallResult> run_command(QueryRunner& database, Maintenance& maintenance, const Call& command) {
     PgCommand runner(database, maintenance);
-    auto work = std::visit([&runner](const auto& alternative) { return runner.run(alternative); }, command);
-    co_return co_await std::move(work);
+    co_return co_await std::visit([&runner](const auto& alternative) { return runner.run(alternative); }, command);
 }
 
 }  // namespace oncegate::store

@@ -62,7 +62,7 @@ PgTransaction scan_queries(const ListRecords& command, const ListPosition& posit
     std::vector<PgText> states;
     for (const auto state :
          {State::in_flight, State::unknown, State::completed, State::not_replayable, State::tombstone}) {
-        if (may_match(command, state)) states.emplace_back(stored_state_name(state));
+        if (may_match(command, state)) states.emplace_back(base::name_of(state));
     }
     scans.queries.push_back(make_query(Sql::list_newest, states, position.created_ms, position.id, rows,
                                        std::max(floor_ms, command.created_from_ms)));

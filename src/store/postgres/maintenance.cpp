@@ -105,12 +105,13 @@ Task<StoreResult<std::size_t>> delete_guards(QueryRunner& database, std::span<co
     std::vector<GuardId> ids;
     std::vector<OwnerToken> nonces;
     for (auto row : rows) {
+        const GuardId id(row.id);
         const auto guard = read_guard(row.rest);
         if (const auto live = purge_times.find(masked_id(guard.holder)); live != purge_times.end()) {
             const auto expires_ms = postponed_guard_expiry(live->second, now_ms);
-            transaction.queries.push_back(swap_query({row.id, guard.nonce, guard, expires_ms}));
+            transaction.queries.push_back(swap_query({id, guard.nonce, guard, expires_ms}));
         } else {
-            ids.push_back(row.id);
+            ids.push_back(id);
             nonces.push_back(guard.nonce);
         }
     }

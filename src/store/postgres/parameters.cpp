@@ -31,8 +31,8 @@ const core::StoredResponse* response_of(const Complete& operation) {
 auto parameter_values(const Complete& operation) {
     const auto* response = response_of(operation);
     const auto& token = operation.token;
-    return std::tuple(token.id, token.owner, token.attempt, PgText(stored_state_name(operation.state)),
-                      PgText(core::cause_name(operation.cause.kind)), PgText(operation.cause.note),
+    return std::tuple(token.id, token.owner, token.attempt, PgText(base::name_of(operation.state)),
+                      PgText(base::name_of(operation.cause.kind)), PgText(operation.cause.note),
                       response ? response->chunks : 0, response ? response->body_bytes : 0,
                       response ? std::optional(encode_head(*response)) : std::nullopt,
                       response ? std::optional<std::string_view>(response->body) : std::nullopt);
@@ -75,7 +75,7 @@ PgQuery claim_query(const std::vector<const TryClaim*>& claims, bool in_partitio
 std::optional<PgQuery> claim_guards_query(std::vector<const TryClaim*> claims) {
     std::erase_if(claims, [](const TryClaim* claim) { return !claim->guard; });
     if (claims.empty()) return std::nullopt;
-    std::ranges::sort(claims, {}, [](const TryClaim* claim) { return masked_id(*claim->guard); });
+    std::ranges::sort(claims, {}, [](const TryClaim* claim) { return masked_id(RecordId(*claim->guard)); });
     PgArray ids;
     PgArray owners;
     for (const auto* claim : claims) {

@@ -123,8 +123,8 @@ class SqliteCall {
             if (!written) return written;
             row.stored.state = call.state;
             row.stored.completed_ms = now_ms_;
-            return db_.execute(SqliteSql::complete, row.number, stored_state_name(call.state),
-                               core::cause_name(call.cause.kind), call.cause.note, response ? response->chunks : 0,
+            return db_.execute(SqliteSql::complete, row.number, base::name_of(call.state),
+                               base::name_of(call.cause.kind), call.cause.note, response ? response->chunks : 0,
                                response ? response->body_bytes : 0, now_ms_, expiry(row.stored));
         });
     }
@@ -420,7 +420,7 @@ class SqliteCall {
     }
 
     Changes store_unknown(std::int64_t number, const StoredRecord& next) {
-        return db_.execute(SqliteSql::mark_unknown, number, next.owner, next.attempt, core::cause_name(next.cause.kind),
+        return db_.execute(SqliteSql::mark_unknown, number, next.owner, next.attempt, base::name_of(next.cause.kind),
                            next.cause.status, next.cause.note, next.lease_until_ms, next.expires_ms, next.instance);
     }
 
@@ -433,7 +433,7 @@ class SqliteCall {
 
     Changes reschedule(const RecordId& id, const Schedule& next, const std::optional<std::string>& sequence = {}) {
         return db_.execute(SqliteSql::reschedule, now_ms_, id, next.unless_dead_lettered,
-                           next.after.value_or(milliseconds(0)).count(), !next.after, core::cause_name(next.cause.kind),
+                           next.after.value_or(milliseconds(0)).count(), !next.after, base::name_of(next.cause.kind),
                            next.cause.status, next.cause.note, next.tries, next.maybe_executed,
                            next.missing_route_count, sequence.transform([](const auto& key) { return Blob{key}; }));
     }
@@ -536,7 +536,7 @@ class SqliteCall {
 
     /// Deletes or postpones up to `limit` guards, and returns their number.
     Changes reap_guards(std::size_t limit, std::int64_t cutoff_ms) {
-        const auto read = [](RowReader& row) { return std::pair{row.full_id(), read_guard(row)}; };
+        const auto read = [](RowReader& row) { return std::pair{GuardId(row.full_id()), read_guard(row)}; };
         const auto expired = db_.query_all(SqliteSql::find_expired_guards, read, cutoff_ms, limit);
         if (!expired) return expired.error();
         for (const auto& [id, guard] : *expired) {

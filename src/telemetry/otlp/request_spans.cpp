@@ -113,7 +113,7 @@ std::string error_type(const RequestInfo& info) {
     if (info.status >= 500) return std::to_string(info.status);
     // The request also failed if no response was sent, or if the response was truncated after its head.
     const bool truncated = info.outcome == Outcome::bad_gateway || info.outcome == Outcome::timeout;
-    return info.status == 0 || truncated ? std::string(name_of(info.outcome)) : std::string();
+    return info.status == 0 || truncated ? std::string(base::name_of(info.outcome)) : std::string();
 }
 
 std::string error_type(const Timing& call) {
@@ -145,7 +145,7 @@ class SpanWriter {
         span.attribute("network.protocol.version", http::version_number(input_.head.version));
         if (const auto agent = input_.head.fields.find("User-Agent")) span.attribute("user_agent.original", *agent);
         if (!info_.route.empty()) span.attribute("oncegate.route", info_.route);
-        span.attribute("oncegate.outcome", name_of(info_.outcome));
+        span.attribute("oncegate.outcome", base::name_of(info_.outcome));
         if (!info_.key_hash.empty()) span.attribute("oncegate.key_hash", info_.key_hash);
         if (info_.attempt > 0) span.attribute("oncegate.attempt", info_.attempt);
         span.end(error_type(info_), info_.tracing.original);

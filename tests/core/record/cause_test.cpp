@@ -12,10 +12,10 @@ using Kind = Cause::Kind;
 TEST_CASE("each kind of cause has its own name, and an unknown name is readable") {
     for (int number = 0; number <= static_cast<int>(Kind::redelivered); ++number) {
         const auto kind = static_cast<Kind>(number);
-        CHECK(cause_kind(cause_name(kind)) == kind);
+        CHECK(cause_kind(oncegate::base::name_of(kind)) == kind);
     }
-    CHECK(cause_name(Kind::none).empty());
-    CHECK(cause_name(Kind::timeout) == "timeout");
+    CHECK(oncegate::base::name_of(Kind::none).empty());
+    CHECK(oncegate::base::name_of(Kind::timeout) == "timeout");
     CHECK(cause_kind("from_a_later_version") == Kind::other);
 }
 

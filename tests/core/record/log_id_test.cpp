@@ -31,10 +31,10 @@ TEST_CASE("log IDs are deterministic and depend on the secret") {
     CHECK(codec.encode_record(id) != other_secret.encode_record(id));
     CHECK(codec.encode_record(id) != codec.encode_record(make_id(2)));
     CHECK(codec.encode_record(id) != to_hex(id, 32));
-    CHECK(codec.hash_fingerprint(id).size() == 16);
-    CHECK(codec.hash_fingerprint(id) == same_secret.hash_fingerprint(id));
-    CHECK(codec.hash_fingerprint(id) != other_secret.hash_fingerprint(id));
-    CHECK(codec.hash_fingerprint(id) != to_hex(id, 16));
+    CHECK(codec.hash_fingerprint(Digest(id)).size() == 16);
+    CHECK(codec.hash_fingerprint(Digest(id)) == same_secret.hash_fingerprint(Digest(id)));
+    CHECK(codec.hash_fingerprint(Digest(id)) != other_secret.hash_fingerprint(Digest(id)));
+    CHECK(codec.hash_fingerprint(Digest(id)) != to_hex(id, 16));
 }
 
 TEST_CASE("a log ID decodes to its record only with the same secret") {
@@ -55,7 +55,7 @@ TEST_CASE("the shared secret for log IDs can be set only once") {
     CHECK(codec.encode_record(id) == LogIdCodec("shared").encode_record(id));
     codec.set_shared_secret("too late");
     CHECK(codec.encode_record(id) == LogIdCodec("shared").encode_record(id));
-    CHECK(codec.hash_fingerprint(id) == LogIdCodec("shared").hash_fingerprint(id));
+    CHECK(codec.hash_fingerprint(Digest(id)) == LogIdCodec("shared").hash_fingerprint(Digest(id)));
 }
 
 }  // namespace record_log_id_test

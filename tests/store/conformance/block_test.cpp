@@ -74,7 +74,7 @@ TEST_CASE("the guard of an extended block lasts as long as its record") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     auto claim = claim_for_an_hour();
-    claim.guard = make_id(1000);
+    claim.guard = store::GuardId(make_id(1000));
     const store::Guard guard{claim.id, claim.owner};
     const auto claimed = require_claimed(client.claim(claim));
     if (!claimed.has_guard)

@@ -230,7 +230,7 @@ TEST_CASE("SQL syntax in any field is stored as plain data") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const std::string injection = "'; DROP TABLE records; --";
-    auto claim = make_claim(base::Sha256().finish(), injection);
+    auto claim = make_claim(store::RecordId(base::Sha256().finish()), injection);
     claim.route = injection;
     claim.fingerprint.spec = injection;
     std::copy_n(injection.begin(), claim.owner.size(), claim.owner.begin());

@@ -9,14 +9,15 @@ namespace {
 
 using store::FindGuard;
 using store::Guard;
+using store::GuardId;
 using store::SwapGuard;
 using store::WriteResult;
 using namespace std::chrono_literals;
 
-const auto guard_id = make_id(1000);
+const GuardId guard_id(make_id(1000));
 
 /// Claims a record with a lifetime of one hour, and takes its guard if that is free.
-store::TryClaim claim_with_guard(Client& client, std::uint32_t number, store::GuardId guard = guard_id,
+store::TryClaim claim_with_guard(Client& client, std::uint32_t number, GuardId guard = guard_id,
                                  store::milliseconds tombstone = 0ms) {
     auto claim = make_claim(make_id(number));
     claim.guard = guard;
@@ -49,7 +50,7 @@ TEST_CASE("a claim does not take a guard that exists, or that of a key that has 
     claim_with_guard(client, 2);
     CHECK(client.execute(FindGuard{guard_id}) == Guard{first.id, first.owner});
     auto reuse = make_claim(first.id, "another request");
-    reuse.guard = make_id(1001);
+    reuse.guard = GuardId(make_id(1001));
     require_existing(client.claim(reuse));
     CHECK_FALSE(client.execute(FindGuard{*reuse.guard}));
 }
@@ -73,10 +74,10 @@ TEST_CASE("a swap applies only to the expected guard") {
 TEST_CASE("a guard is deleted after its record and that record's tombstone") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
-    const auto completed = claim_with_guard(client, 1, make_id(1001));
-    const auto with_tombstone = claim_with_guard(client, 2, make_id(1002), 2h);
-    const auto released = claim_with_guard(client, 3, make_id(1003));
-    const auto running = claim_with_guard(client, 4, make_id(1004));
+    const auto completed = claim_with_guard(client, 1, GuardId(make_id(1001)));
+    const auto with_tombstone = claim_with_guard(client, 2, GuardId(make_id(1002)), 2h);
+    const auto released = claim_with_guard(client, 3, GuardId(make_id(1003)));
+    const auto running = claim_with_guard(client, 4, GuardId(make_id(1004)));
     for (const auto& claim : {completed, with_tombstone})
         REQUIRE(write_status(client.complete(make_completion(make_token(claim), "done"))) == WriteResult::applied);
     REQUIRE(write_status(client.release(make_token(released))) == WriteResult::applied);
@@ -86,7 +87,7 @@ TEST_CASE("a guard is deleted after its record and that record's tombstone") {
         reap_all(client);
         std::string numbers;
         for (const std::uint32_t number : {1U, 2U, 3U, 4U}) {
-            if (client.execute(FindGuard{make_id(1000 + number)})) numbers += std::to_string(number);
+            if (client.execute(FindGuard{GuardId(make_id(1000 + number))})) numbers += std::to_string(number);
         }
         return numbers;
     };
@@ -101,9 +102,11 @@ TEST_CASE("the guards of many expired records disappear") {
     Client client(sut->database());
     constexpr std::uint32_t count = 520;  // More than one step deletes.
     for (std::uint32_t number = 0; number < count; ++number)
-        client.execute(SwapGuard{make_id(number), std::nullopt, Guard{make_id(number + count), new_owner()}, number});
+        client.execute(
+            SwapGuard{GuardId(make_id(number)), std::nullopt, Guard{make_id(number + count), new_owner()}, number});
     reap_all(client);
-    for (std::uint32_t number = 0; number < count; ++number) REQUIRE_FALSE(client.execute(FindGuard{make_id(number)}));
+    for (std::uint32_t number = 0; number < count; ++number)
+        REQUIRE_FALSE(client.execute(FindGuard{GuardId(make_id(number))}));
 }
 
 TEST_CASE("a claim creates no record while the other ID of its key has one") {

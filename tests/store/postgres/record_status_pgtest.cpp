@@ -63,7 +63,7 @@ std::string insert_sql(const std::vector<store::StoredRecord>& records) {
     std::vector<std::string> rows;
     for (const auto& record : records) {
         rows.push_back(fmt::format("(int4send({}), '{}', {}, {}, {}, {}, {}, '', '', '', '')", rows.size(),
-                                   store::stored_state_name(record.state), record.created_ms, record.lease_until_ms,
+                                   base::name_of(record.state), record.created_ms, record.lease_until_ms,
                                    expiry_sql(record), ttl_ms, record.tombstone_ms));
     }
     return fmt::format(
@@ -93,8 +93,8 @@ TEST_CASE("the view record_status computes the same effective state as store/tra
         std::string actual;
         states >> actual;
         const auto expected = store::effective_state(record, now_ms);
-        CAPTURE(request, store::stored_state_name(record.state), record.created_ms, expiry_sql(record));
-        REQUIRE(actual == (expected ? std::string(store::stored_state_name(*expected)) : "absent"));
+        CAPTURE(request, base::name_of(record.state), record.created_ms, expiry_sql(record));
+        REQUIRE(actual == (expected ? std::string(base::name_of(*expected)) : "absent"));
     }
 }
 

@@ -75,7 +75,7 @@ Client::~Client() { store.reset(); }
 store::RecordId make_id(std::uint32_t number) {
     base::Sha256 hash;
     hash.update("record " + std::to_string(number));
-    return hash.finish();
+    return store::RecordId(hash.finish());
 }
 
 store::OwnerToken new_owner() {

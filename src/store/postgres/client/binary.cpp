@@ -3,21 +3,19 @@
 #include <algorithm>
 #include <boost/algorithm/string/replace.hpp>
 
+#include "base/big_endian.hpp"
 #include "base/text/encoding.hpp"
-#include "store/record_codec.hpp"
 
 namespace oncegate::store {
 
-void append_pg_int8(std::string& out, std::int64_t value) { append_big_endian(out, value); }
+void append_pg_int8(std::string& out, std::int64_t value) { base::append_big_endian(out, value); }
 
 std::int64_t read_pg_integer(std::string_view bytes) {
-    std::uint64_t value = 0;
-    for (const char byte : bytes) value = value << 8 | static_cast<std::uint8_t>(byte);
     switch (bytes.size()) {
-        case 1: return static_cast<std::int8_t>(value);
-        case 2: return static_cast<std::int16_t>(value);
-        case 4: return static_cast<std::int32_t>(value);
-        default: return static_cast<std::int64_t>(value);
+        case 1: return base::read_big_endian<std::int8_t>(bytes);
+        case 2: return base::read_big_endian<std::int16_t>(bytes);
+        case 4: return base::read_big_endian<std::int32_t>(bytes);
+        default: return base::read_big_endian<std::int64_t>(bytes);
     }
 }
 

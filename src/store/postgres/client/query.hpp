@@ -30,11 +30,11 @@ struct PgFormat {
         out.append(reinterpret_cast<const char*>(bytes.data()), bytes.size());
     }
 };
-/// A record or entity ID is sent as its short ID. Use full_id() to send all of it.
-template <>
-struct PgFormat<core::RecordId> {
+/// The ID of a record, entity or guard is sent as its short ID. Use full_id() to send all of it.
+template <std::derived_from<core::RecordId::Bytes> Id>
+struct PgFormat<Id> {
     static constexpr PgType type = PgType::bytea;
-    static void append(std::string& out, const core::RecordId& id) { append_short_id(out, id); }
+    static void append(std::string& out, const Id& id) { append_short_id(out, id); }
 };
 template <>
 struct PgFormat<PgText> {

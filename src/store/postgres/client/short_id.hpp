@@ -1,5 +1,5 @@
 #pragma once
-// The 15-byte form of a record ID that PostgreSQL indexes. It equals short_id() in the schema.
+// The 15-byte form of a record or guard ID that PostgreSQL indexes. It equals short_id() in the schema.
 //
 // After a checkpoint, inserts write nearly every page of the primary key to the WAL, so the size of an index entry
 // determines the cost of a large store. A short ID makes an entry 28 bytes instead of 52. It has 3 bytes of the scope
@@ -18,11 +18,11 @@ inline constexpr std::size_t short_id_scope_bytes = 3;
 inline constexpr std::size_t short_id_hash_offset = 8;
 inline constexpr std::size_t short_id_hash_bytes = 12;
 
-inline std::string_view full_id(const core::RecordId& id) {
+inline std::string_view full_id(const core::RecordId::Bytes& id) {
     return {reinterpret_cast<const char*>(id.data()), id.size()};
 }
 
-inline void append_short_id(std::string& out, const core::RecordId& id) {
+inline void append_short_id(std::string& out, const core::RecordId::Bytes& id) {
     out.append(full_id(id).substr(0, short_id_scope_bytes));
     out.append(full_id(id).substr(short_id_hash_offset, short_id_hash_bytes));
 }

@@ -24,6 +24,12 @@ TEST_CASE("a null element is encoded with length -1 and still determines the arr
     CHECK(parameter.bytes == "\0\0\0\1\0\0\0\1\0\0\0\x19\0\0\0\1\0\0\0\1\xFF\xFF\xFF\xFF"s);
 }
 
+TEST_CASE("the ID of a record or guard is sent as its short ID, and an owner token in full") {
+    CHECK(pg_parameter(core::RecordId{1, 2, 3, 4}).bytes == "\1\2\3"s + std::string(12, '\0'));
+    CHECK(pg_parameter(core::GuardId{1, 2, 3, 4}).bytes == "\1\2\3"s + std::string(12, '\0'));
+    CHECK(pg_parameter(core::OwnerToken{1, 2, 3, 4}).bytes == "\1\2\3\4"s + std::string(12, '\0'));
+}
+
 TEST_CASE("an empty array is encoded with zero dimensions") {
     const auto parameter = pg_parameter(std::vector<PgText>());
     CHECK(parameter.type == PgType::text_array);
