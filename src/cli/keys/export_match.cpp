@@ -212,7 +212,7 @@ ExportMatch match_export(const AdminClient& admin, const KeysOptions& options, s
     core::SettlementQuery query{
         .since_ms = start_ms, .endpoint = endpoint_argument(options.endpoint), .status = status_argument(options)};
     const auto listed = read_service_export(options.export_file);
-    query.written_ms = listed.exported_ms;
+    query.exported_ms = listed.exported_ms;
     auto route = list_route(admin, options, query);
     add_neighbors(admin, options, query, route);
     ExportMatch match;

@@ -47,7 +47,7 @@ struct LabelUses {
 /// The lines and records whose labels have one loose_form().
 struct SimilarLabels {
     std::optional<std::size_t> spare_line;       ///< A line that no successful record accounts for.
-    std::optional<std::size_t> unlisted_record;  ///< A record that has no line, although the file is newer.
+    std::optional<std::size_t> unlisted_record;  ///< A record that has no line, although the export is newer.
 };
 
 /// Compares the records of one endpoint with the export. The arguments of the constructor must outlive it.
@@ -69,9 +69,9 @@ class ExportComparison {
         }
         if (!newest_selected) return;
         // A later success can be missing from a correct export, because the service is still in use. However, an export
-        // that ends near the selected records must not lack a success that is much older than its file.
+        // that ends near the selected records must not lack a success that is much older than its query.
         const bool ends_early = newest_line_ms_ < *newest_selected + max_line_delay_ms;
-        const auto end = std::max(*newest_selected, ends_early ? query_.written_ms - max_line_delay_ms : 0);
+        const auto end = std::max(*newest_selected, ends_early ? query_.exported_ms - max_line_delay_ms : 0);
         for (const auto index : members_) {
             const auto& record = records_[index];
             if (!has_succeeded(record) || !is_comparable(record) || record.created_ms >= end) continue;
@@ -120,7 +120,7 @@ class ExportComparison {
             } else {
                 uses.earlier_records_end = std::max(uses.earlier_records_end, latest_execution(record));
             }
-            if (!text.empty() && record.created_ms <= query_.written_ms && uses.lines.empty()) {
+            if (!text.empty() && record.created_ms <= query_.exported_ms && uses.lines.empty()) {
                 for (const auto& form : losses_.forms_of(text)) similar_[form].unlisted_record = index;
             }
             has_match_ = has_match_ || (is_comparable(record) && has_line_until(record, latest_fit(record)));
@@ -159,7 +159,7 @@ class ExportComparison {
     }
 
     Finding judge(const ListedRecord& record) const {
-        if (std::max(record.created_ms, record.completed_ms) > query_.written_ms) return {Verdict::after_export};
+        if (std::max(record.created_ms, record.completed_ms) > query_.exported_ms) return {Verdict::after_export};
         if (record.endpoint.empty()) return {Verdict::no_endpoint};
         if (record.label.empty()) return {Verdict::no_label};
         if (!is_exact_label(record.label)) return {Verdict::inexact_label};

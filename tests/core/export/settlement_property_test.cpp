@@ -288,7 +288,7 @@ std::vector<std::string> documented_mistakes() {
 SettlementQuery choose_query(Dice& dice) {
     const std::array periods{3 * hour, 23 * hour, 6 * day};
     return {.since_ms = now - periods.at(static_cast<std::size_t>(dice.between(0, 2))),
-            .written_ms = now,
+            .exported_ms = now,
             .status = dice.percent(25) ? "500" : ""};
 }
 

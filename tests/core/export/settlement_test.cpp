@@ -25,7 +25,7 @@ ListedRecord responded(const std::string& label, std::int64_t time, unsigned sta
 struct Case {
     std::vector<ListedRecord> records{responded("done", crash - minute)};
     std::vector<ExportLine> lines{{"done", crash - minute}};
-    SettlementQuery query{.since_ms = crash - hour, .written_ms = crash + 5 * minute};
+    SettlementQuery query{.since_ms = crash - hour, .exported_ms = crash + 5 * minute};
 
     Settlement result() const { return settle(lines, records, query); }
 
@@ -111,12 +111,12 @@ TEST_CASE("a success can have executed at any time until its completion") {
     CHECK(test.verdicts() == Verdicts{not_executed});
 }
 
-TEST_CASE("an export that ends near the crash must have the successes that are much older than its file") {
+TEST_CASE("an export that ends near the crash must have the successes that are much older than its query") {
     Case test;
     test.records.insert(test.records.end(), {blocked("a"), responded("later", crash + 20 * minute)});
-    test.query.written_ms = crash + 30 * minute;
+    test.query.exported_ms = crash + 30 * minute;
     CHECK(test.verdicts() == Verdicts{not_executed});
-    test.query.written_ms += 1;
+    test.query.exported_ms += 1;
     CHECK(test.result().missing.size() == 1);
     test.lines.push_back({"x", crash + 10 * minute});
     CHECK(test.verdicts() == Verdicts{not_executed});
@@ -137,7 +137,7 @@ TEST_CASE("an error that was recorded after the export is not released") {
     Case test;
     test.query.status = "5xx";
     test.records.insert(test.records.end(), {responded("a", crash, 503), responded("b", crash + 1, 500)});
-    test.records.back().completed_ms = test.query.written_ms + 1;
+    test.records.back().completed_ms = test.query.exported_ms + 1;
     CHECK(test.verdicts() == Verdicts{not_executed, after_export});
     CHECK_FALSE(test.result().can_release_period);
 }
