@@ -35,8 +35,7 @@ class LruCache {
     /// Adds or replaces an entry, and then evicts entries until the total weight is at most `max_weight`. It passes
     /// each evicted value to `on_evicted`.
     template <class OnEvicted = void (*)(Value&&)>
-    void insert(
-        Entry entry, std::size_t max_weight, OnEvicted on_evicted = [](Value&&) {}) {
+    void insert(Entry entry, std::size_t max_weight, OnEvicted on_evicted = [](Value&&) {}) {
         erase(entry.key);
         order().push_back(std::move(entry));
         weight_ += order().back().weight;

@@ -102,8 +102,7 @@ const std::string& host_name() {
     static const auto name = [] {
         std::array<char, 256> buffer{};
         std::string text = ::gethostname(buffer.data(), buffer.size() - 1) == 0 ? buffer.data() : "";
-        std::ranges::replace_if(
-            text, [](char c) { return !is_visible(c); }, '?');
+        std::ranges::replace_if(text, [](char c) { return !is_visible(c); }, '?');
         return text;
     }();
     return name;

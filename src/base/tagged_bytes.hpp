@@ -25,10 +25,10 @@ struct TaggedBytes : std::array<std::uint8_t, count> {
 
 // Without these declarations, the operators of std::array would accept any two tags.
 template <class Tag, class Other, std::size_t count>
-requires(!std::same_as<Tag, Other>) bool operator==(const TaggedBytes<Tag, count>&,
-                                                    const TaggedBytes<Other, count>&) = delete;
+    requires(!std::same_as<Tag, Other>)
+bool operator==(const TaggedBytes<Tag, count>&, const TaggedBytes<Other, count>&) = delete;
 template <class Tag, class Other, std::size_t count>
-requires(!std::same_as<Tag, Other>) bool operator<=>(const TaggedBytes<Tag, count>&,
-                                                     const TaggedBytes<Other, count>&) = delete;
+    requires(!std::same_as<Tag, Other>)
+bool operator<=>(const TaggedBytes<Tag, count>&, const TaggedBytes<Other, count>&) = delete;
 
 }  // namespace oncegate::base

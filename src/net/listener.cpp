@@ -61,7 +61,7 @@ bool is_permanent(const error_code& error) {
 
 /// Returns true for a socket file that refuses connections, which remains if a process is killed.
 bool is_stale_socket(const asio::local::stream_protocol::endpoint& endpoint) {
-    struct stat file {};
+    struct stat file{};
     if (::lstat(endpoint.path().c_str(), &file) != 0 || !S_ISSOCK(file.st_mode)) return false;
     const int probe = check_system_call(::socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
     const bool refused =
@@ -101,7 +101,7 @@ UnixSocket::UnixSocket(std::string path, std::filesystem::perms mode) : path_(st
 }
 
 void UnixSocket::close() {
-    struct stat now {};
+    struct stat now{};
     if (file_ && ::lstat(path_.c_str(), &now) == 0 && now.st_dev == file_->st_dev && now.st_ino == file_->st_ino)
         ::unlink(path_.c_str());
     ::close(descriptor_);

@@ -196,7 +196,7 @@ class UnixPeer final : public PeerSocket {
     }
 
     bool is_queued() const override {
-        struct stat status {};
+        struct stat status{};
         if (::fstat(descriptor_, &status) != 0) return false;
         unix_diag_req request{};
         request.sdiag_family = AF_UNIX;

@@ -44,8 +44,7 @@ const core::Policy& default_policy() {
 /// Returns a header as printable ASCII of a limited length.
 std::string example_value(std::string_view value) {
     std::string text(value.substr(0, 160));
-    std::ranges::replace_if(
-        text, [](char c) { return c < ' ' || c > '~'; }, '?');
+    std::ranges::replace_if(text, [](char c) { return c < ' ' || c > '~'; }, '?');
     return text;
 }
 

@@ -70,7 +70,7 @@ struct IdentitySettingRow {
     /// existing routes, and its stored value would no longer be compared.
     std::string_view stored_name;
     /// Null if the setting is not a single value. Such a setting takes only its names from this table.
-    KeyDerivation::Value KeyDerivation::*member;
+    KeyDerivation::Value KeyDerivation::* member;
     Absence absence;
     std::string_view display_name = stored_name;  ///< Completes the phrase "a different ..." in messages.
 };

@@ -59,7 +59,7 @@ std::optional<std::string> resolve_memory_budget(config::Limits& limits) {
 FileStamps read_stamps(const config::Config& config) {
     FileStamps stamps;
     const auto add = [&stamps](const std::string& path) {
-        struct stat file {};
+        struct stat file{};
         if (path.empty() || stat(path.c_str(), &file) != 0) return;
         // A new owner or mode can make a file readable, and affects only its change time.
         stamps[path] = {file.st_mtim.tv_sec,

@@ -16,7 +16,7 @@ namespace oncegate::telemetry {
 // The descriptor stays in blocking mode, because the parent process may share it. Except for regular files, writes are
 // therefore limited to PIPE_BUF bytes, which a writable pipe accepts without blocking.
 LogSink::LogSink(int descriptor) : descriptor_(descriptor), max_chunk_(PIPE_BUF) {
-    struct stat status {};
+    struct stat status{};
     if (::fstat(descriptor, &status) == 0 && S_ISREG(status.st_mode)) max_chunk_ = std::string_view::npos;
 }
 

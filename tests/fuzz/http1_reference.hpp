@@ -54,7 +54,7 @@ class ReferenceMessage {
  private:
     static ReferenceMessage& self(http_parser* context) { return *static_cast<ReferenceMessage*>(context->data); }
 
-    template <std::string ReferenceMessage::*member>
+    template <std::string ReferenceMessage::* member>
     static int append(http_parser* context, const char* data, std::size_t size) {
         (self(context).*member).append(data, size);
         return 0;

@@ -97,9 +97,8 @@ TEST_CASE("response header edits apply to a large response that is stored in chu
         proxy.send("HTTP/1.1 200 OK\r\nContent-Length: " + std::to_string(body.size()) + "\r\n\r\n" + body);
         proxy.wait_end();
     });
-    ProxyUnderTest proxy(upstream.port(), [](config::Config& config) {
-        config.routes[0].response_headers.set = {{"X-Edited", "1"}};
-    });
+    ProxyUnderTest proxy(upstream.port(),
+                         [](config::Config& config) { config.routes[0].response_headers.set = {{"X-Edited", "1"}}; });
     for (int i = 0; i < 2; ++i) {
         const auto response = proxy.send(test::pay("k"));
         CHECK(has_line(response.head, "X-Edited: 1"));

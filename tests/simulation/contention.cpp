@@ -52,9 +52,8 @@ void Contention::follow_failure(const RequestId& id, Instance& instance, Time de
         if (owner.instance != rival.instance && world().injects(world().scenario.following_fault_rate))
             owner.instance->pause(random_between(80ms, 150ms));
         after(random_between(3ms, 10ms), [=, this] { send({id.key, rival.caller}, *rival.instance); });
-        after(random_between(10ms, 40ms), [=, this] {
-            send(chance(50) ? id : RequestId{id.key, id.caller}, *owner.instance);
-        });
+        after(random_between(10ms, 40ms),
+              [=, this] { send(chance(50) ? id : RequestId{id.key, id.caller}, *owner.instance); });
     });
 }
 

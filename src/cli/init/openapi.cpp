@@ -438,8 +438,7 @@ Api read_api(const Node& root, config::Diagnostics& errors) {
 std::string printable(std::string_view text) {
     constexpr std::size_t max_length = 100;
     std::string out(text.substr(0, max_length));
-    std::ranges::replace_if(
-        out, [](char c) { return c < ' ' || c > '~'; }, '?');
+    std::ranges::replace_if(out, [](char c) { return c < ' ' || c > '~'; }, '?');
     return text.size() > max_length ? out + "..." : out;
 }
 

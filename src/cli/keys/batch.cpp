@@ -56,7 +56,7 @@ volatile std::sig_atomic_t is_interrupted = 0;
 
 /// Lets the first SIGINT end the command only after the current group, whose results would otherwise be unknown.
 void defer_interruption() {
-    struct sigaction action {};
+    struct sigaction action{};
     action.sa_handler = [](int) { is_interrupted = 1; };
     action.sa_flags = static_cast<int>(SA_RESETHAND | SA_RESTART);
     ::sigaction(SIGINT, &action, nullptr);

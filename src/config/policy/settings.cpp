@@ -442,7 +442,7 @@ constexpr std::string_view explain_order =
 
 /// Appends the settings of `table`, which belong to the member `group`.
 template <class Rule>
-void add_group(std::vector<PolicySetting>& all, std::string_view key, Rule Policy::*group,
+void add_group(std::vector<PolicySetting>& all, std::string_view key, Rule Policy::* group,
                std::type_identity_t<Table<Rule>> table) {
     for (const auto& row : table) {
         const auto read = [&row, group](const Node& node, Diagnostics& errors, Policy& policy) {

@@ -8,7 +8,7 @@ constexpr int first_listable_status = 100;
 constexpr int last_listable_status = 599;
 
 /// Returns the number of the last layer that has `status` in `list`, starting at 1, or 0 if no layer does.
-std::size_t last_listing_layer(std::span<const ListedStatuses> layers, core::StatusSet ListedStatuses::*list,
+std::size_t last_listing_layer(std::span<const ListedStatuses> layers, core::StatusSet ListedStatuses::* list,
                                int status) {
     auto number = layers.size();
     while (number > 0 && !(layers[number - 1].*list).mentions(status)) --number;

@@ -207,8 +207,7 @@ std::vector<http::SetCookie> recorded_cookies(const Record& record, const Creden
 std::string printable_name(const CredentialName& credential) {
     auto text = std::string(base::name_of(credential.first));
     if (credential.first != CredentialKind::client_cert) text.append(":").append(credential.second);
-    std::ranges::replace_if(
-        text, [](char c) { return c <= ' ' || c > '~'; }, '?');
+    std::ranges::replace_if(text, [](char c) { return c <= ' ' || c > '~'; }, '?');
     return text;
 }
 

@@ -45,10 +45,10 @@ struct ListedRecord {
 };
 
 struct SettlementQuery {
-    std::int64_t since_ms = 0;    ///< Older records are not settled.
+    std::int64_t since_ms = 0;     ///< Older records are not settled.
     std::int64_t exported_ms = 0;  ///< When the export's query ran.
-    std::string endpoint{};       ///< For is_named_endpoint(). Empty if the operator has named none.
-    std::string status{};         ///< "500" or "5xx" to settle those recorded errors instead of the blocked records.
+    std::string endpoint{};        ///< For is_named_endpoint(). Empty if the operator has named none.
+    std::string status{};          ///< "500" or "5xx" to settle those recorded errors instead of the blocked records.
 
     /// Returns true if the record is of the kind to settle, whatever its age and endpoint.
     bool selects(const ListedRecord& record) const;

@@ -117,8 +117,7 @@ std::string fold_field(std::string_view name) {
     std::erase(folded, '\\');
     folded.erase(0, folded.find_first_not_of("\xEF\xBB\xBF[]'+ \t"));
     folded.erase(std::min(folded.find('\0'), folded.find_last_not_of("'+ \t\r\n") + 1));
-    std::ranges::replace_if(
-        folded, [](char c) { return c == '.' || c == ' ' || c == '+'; }, '_');
+    std::ranges::replace_if(folded, [](char c) { return c == '.' || c == ' ' || c == '+'; }, '_');
     return folded;
 }
 

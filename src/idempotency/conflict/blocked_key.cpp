@@ -35,7 +35,7 @@ std::optional<core::RecordId> first_redirect_to(const core::Record& record, cons
 Task<bool> restart_ttl(store::Store& store, const proxy::RouteContext& request, const core::Record& record) {
     const auto written =
         co_await call_store(request, store, store::ExtendBlock{store::fencing_token(record), record.expires_ms});
-    co_return written&&* written == store::WriteResult::applied;
+    co_return written && *written == store::WriteResult::applied;
 }
 
 /// If `redirect` is a copy, restarts the TTL of the original. It holds the guard that stops a further token.

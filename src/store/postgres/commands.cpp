@@ -90,8 +90,8 @@ class PgCommand {
 
     /// The backend runs these calls in other ways.
     template <class C>
-    requires(is_batched_call<C> ||
-             is_call_among<C, Probe, LockEntity, AdvanceSequence, FindAdjacentRequests>) static Reply run(const C&) {
+        requires(is_batched_call<C> || is_call_among<C, Probe, LockEntity, AdvanceSequence, FindAdjacentRequests>)
+    static Reply run(const C&) {
         co_return not_applied(StoreError::Kind::rejected, "the call is not a command");
     }
 

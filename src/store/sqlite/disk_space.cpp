@@ -18,7 +18,7 @@ constexpr std::int64_t max_headroom_bytes = 64 << 20;
 constexpr std::int64_t open_bytes = 64 << 10;
 
 std::int64_t size_of_file(const std::string& path) {
-    struct stat status {};
+    struct stat status{};
     return ::lstat(path.c_str(), &status) == 0 ? status.st_size : 0;
 }
 
@@ -31,7 +31,7 @@ std::int64_t file_size_limit() {
 /// The current sizes of a file system and of the reserve on it, in bytes.
 struct Disk {
     explicit Disk(const std::string& database) : reserve_path(database + "-reserve") {
-        struct statvfs status {};
+        struct statvfs status{};
         if (::statvfs(database.c_str(), &status) != 0) return;
         capacity = static_cast<std::int64_t>(status.f_blocks * status.f_frsize);
         available = static_cast<std::int64_t>(status.f_bavail * status.f_frsize);

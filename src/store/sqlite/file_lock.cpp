@@ -63,7 +63,7 @@ std::string read_holder(int lock) {
 }  // namespace
 
 std::optional<FileIdentity> file_identity(const std::string& path) {
-    struct stat status {};
+    struct stat status{};
     if (::stat(path.c_str(), &status) != 0) return std::nullopt;
     return FileIdentity{status.st_dev, status.st_ino};
 }
@@ -77,7 +77,7 @@ Result<void, Error> prepare_file(const std::string& path) {
         return {};
     }
     if (errno != EEXIST) return file_error("create", path, errno);
-    struct stat status {};
+    struct stat status{};
     if (::stat(path.c_str(), &status) != 0) return file_error("use", path, errno);
     if (!S_ISREG(status.st_mode))
         return Error{fmt::format("the SQLite database path {} is {}; set store.url to the path of a regular file", path,
@@ -162,7 +162,7 @@ Result<void, Error> SqliteFile::allocate(std::int64_t bytes) {
         if (file_identity(path_) != identity_) return {};
         database_ = ::open(path_.c_str(), O_WRONLY | O_CLOEXEC);
     }
-    struct stat status {};
+    struct stat status{};
     if (database_ < 0 || ::fstat(database_, &status) != 0) return file_error("extend", path_, errno);
     if (bytes <= status.st_size) return {};
     const auto size = (bytes + step_bytes - 1) / step_bytes * step_bytes;

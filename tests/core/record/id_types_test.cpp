@@ -17,9 +17,7 @@ struct Call {
 };
 
 template <class Wanted, class Given>
-constexpr bool initializes_member = requires(Given given) {
-    Call<Wanted>{given};
-};
+constexpr bool initializes_member = requires(Given given) { Call<Wanted>{given}; };
 
 template <class Wanted, class Given>
 constexpr bool is_accepted =
@@ -27,8 +25,8 @@ constexpr bool is_accepted =
     std::invocable<std::equal_to<>, Wanted, Given> || std::invocable<std::less<>, Wanted, Given>;
 
 template <class Wanted, class... Given>
-constexpr bool accepts_only_itself = ((is_accepted<Wanted, Given> == std::same_as<Wanted, Given>)&&...) &&
-                                     (std::same_as<Wanted, Given> + ...) == 1;
+constexpr bool accepts_only_itself =
+    ((is_accepted<Wanted, Given> == std::same_as<Wanted, Given>) && ...) && (std::same_as<Wanted, Given> + ...) == 1;
 
 template <class... Ids>
 constexpr bool are_distinct = (accepts_only_itself<Ids, Ids...> && ...);

@@ -391,9 +391,8 @@ TEST_CASE("messages for one entity are delivered serially and never after a newe
             proxy.send("HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
         }
     });
-    ProxyUnderTest proxy(upstream.port(), inbox([](core::Policy& policy) {
-                             policy.order = core::OrderRule{"/id", "/at"};
-                         }));
+    ProxyUnderTest proxy(upstream.port(),
+                         inbox([](core::Policy& policy) { policy.order = core::OrderRule{"/id", "/at"}; }));
     for (int n = 0; n < messages; ++n) {
         const int shuffled = n * 17 % messages;
         for (int entity = 0; entity < entities; ++entity) {

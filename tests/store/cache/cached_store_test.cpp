@@ -200,8 +200,7 @@ TEST_CASE("no replica serves a record that was deleted more than max_age ago") {
         bool finished = false;
         asio::co_spawn(io, read_random_keys(store, history, seed, stop, max_age),
                        [&](std::exception_ptr) { finished = true; });
-        run_until(
-            io, [&] { return finished; }, 100s);
+        run_until(io, [&] { return finished; }, 100s);
     };
     {
         std::jthread first_reader(serve, 11U);

@@ -27,7 +27,7 @@ std::unique_ptr<store::Database> open(const fs::path& file, std::chrono::millise
 }
 
 mode_t file_mode(const fs::path& path) {
-    struct stat status {};
+    struct stat status{};
     REQUIRE(::stat(path.c_str(), &status) == 0);
     return status.st_mode & 0777U;
 }

@@ -22,8 +22,7 @@ std::int64_t read_pg_integer(std::string_view bytes) {
 std::string pg_text(std::string_view text) {
     std::string out(text);
     const bool is_utf8 = base::is_utf8(text);
-    std::ranges::replace_if(
-        out, [&](unsigned char c) { return c == 0 || (c >= 0x80 && !is_utf8); }, '?');
+    std::ranges::replace_if(out, [&](unsigned char c) { return c == 0 || (c >= 0x80 && !is_utf8); }, '?');
     return out;
 }
 
