@@ -104,6 +104,24 @@ RouteRecords list_route(const AdminClient& admin, const KeysOptions& options, co
     return route;
 }
 
+/// Returns a segment that every path of the compared endpoint has, or an empty string.
+std::string common_segment(const core::SettlementQuery& query, const RouteRecords& route) {
+    std::string_view endpoint = query.endpoint;
+    // Without --endpoint, the command continues only if the selected records have one endpoint.
+    for (const auto index : route.details | std::views::keys) {
+        const auto& record = route.records[index];
+        if (endpoint.empty() && record.created_ms >= query.since_ms) endpoint = record.endpoint;
+    }
+    const auto is_literal = [](char c) { return base::is_alpha(c) || c == '-' || c == '_'; };
+    std::string last;
+    base::take_until(endpoint, '/');
+    while (!endpoint.empty()) {
+        const auto segment = base::take_until(endpoint, '/');
+        if (std::ranges::all_of(segment, is_literal)) last = segment;
+    }
+    return last;
+}
+
 /// Adds the records of other routes whose operations could fit a selected record. Two routes can serve one endpoint.
 void add_neighbors(const AdminClient& admin, const KeysOptions& options, const core::SettlementQuery& query,
                    RouteRecords& route) {
@@ -116,12 +134,17 @@ void add_neighbors(const AdminClient& admin, const KeysOptions& options, const c
     KeysFilter filter;
     filter.since = base::format_time(first - distance_ms);
     filter.until = base::format_time(last + distance_ms + 1);
-    for_each_record(admin, filter, [&](const json::object& record) {
+    filter.path = common_segment(query, route);
+    const auto add = [&](const json::object& record) {
         if (!route.indexes.try_emplace(string_at(record, "id"), route.records.size()).second) return;
         auto& listed = route.records.emplace_back(listed_record(record, options.label_name));
         // Only a redirect keeps its kind, so that it is ignored. No other record is settled or needs a line.
         if (listed.status != 307 && listed.status != 308) listed.kind = core::ListedRecord::Kind::other;
-    });
+    };
+    // The filter omits a record whose path is truncated, and such a record may belong to the endpoint.
+    if (for_each_record(admin, filter, add) == 0 || filter.path.empty()) return;
+    filter.path.clear();
+    for_each_record(admin, filter, add);
 }
 
 /// Puts the result of core::settle() into words.
@@ -165,7 +188,9 @@ struct SettlementText {
             case unmatched_export:
                 return "no record of the endpoint has its line, so the export may have the wrong table, column or time "
                        "zone";
-            case after_export: return "it is newer than the export; export again";
+            case after_export:
+                return fmt::format("it is newer than the export, whose earliest \"exported\" is {}; export again",
+                                   utc(listed.exported_ms));
             case no_endpoint: return "its path is truncated or unreadable, so its endpoint is not known";
             case no_label: return fmt::format("it has no label {}", options.label_name);
             case inexact_label:

@@ -43,16 +43,16 @@ std::int64_t parse_export_time(std::string_view member, std::string_view text) {
     const std::string local(text.substr(0, text.find_first_not_of(".0123456789", seconds_end)));
     const auto zone = standard_zone(text.substr(local.size()));
     if (const auto time = admin::parse_time(local + zone)) return *time;
+    if (member == "exported")
+        throw BadInput(fmt::format("\"exported\" must be a time with an offset; {}", exported_advice));
     if (zone.empty() && admin::parse_time(local + 'Z'))
-        throw BadInput(fmt::format(
-            "\"{}\" has no time zone; for a column in UTC, export created_at AT TIME ZONE 'UTC' in PostgreSQL, "
+        throw BadInput(
+            "\"time\" has no time zone; for a column in UTC, export created_at AT TIME ZONE 'UTC' in PostgreSQL, "
             "CONCAT(created_at, 'Z') in MySQL, or created_at || 'Z' in SQLite; for a column in MySQL's own time zone, "
-            "export UNIX_TIMESTAMP(created_at)",
-            member));
-    throw BadInput(fmt::format(
-        "\"{}\" must be a time with an offset, such as \"2026-01-31 12:00:00+01\", or a Unix time in seconds or "
-        "milliseconds",
-        member));
+            "export UNIX_TIMESTAMP(created_at)");
+    throw BadInput(
+        "\"time\" must be a time with an offset, such as \"2026-01-31 12:00:00+01\", or a Unix time in seconds or "
+        "milliseconds");
 }
 
 }  // namespace oncegate::cli

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
+#include <sys/stat.h>
 
 #include <algorithm>
 #include <array>
@@ -103,7 +104,7 @@ void validate_resolution(const std::string& members) {
         throw BadInput(string_at(json::parse(valid.error().body).as_object(), "detail"));
 }
 
-void add_export_line(ServiceExport& listed, std::string_view text, std::string_view file) {
+void add_export_line(ServiceExport& listed, std::string_view text, std::string_view file, std::int64_t modified_ms) {
     boost::system::error_code error;
     auto value = json::parse(text, error, {}, export_syntax());
     if (error) throw BadInput(fmt::format("invalid JSON ({}); {}", error.message(), syntax_advice(text, file)));
@@ -125,7 +126,12 @@ void add_export_line(ServiceExport& listed, std::string_view text, std::string_v
         return parse_export_time(name, time);
     };
     listed.lines.push_back({std::move(match), take_time("time", "when the service executed the operation")});
-    listed.exported_ms = std::min(listed.exported_ms, take_time("exported", "when the query ran"));
+    const auto exported_ms = take_time("exported", "when the query ran");
+    // With a wrong time zone, the export would seem to cover requests that followed it.
+    if (exported_ms > modified_ms + core::max_line_lead_ms)
+        throw BadInput(fmt::format("\"exported\" is {} s later than the file was written; check the clocks, and {}",
+                                   (exported_ms - modified_ms) / 1000, exported_advice));
+    listed.exported_ms = std::min(listed.exported_ms, exported_ms);
     if (written.contains("json")) convert_json_body(line, written.at("json"));
     validate_resolution(listed.responses.emplace_back(json::serialize(line)));
 }
@@ -135,13 +141,16 @@ void add_export_line(ServiceExport& listed, std::string_view text, std::string_v
 ServiceExport read_service_export(const std::string& path) {
     const auto contents = base::read_text_file(path);
     if (!contents) throw BadInput(fmt::format("cannot read file '{}': {}", path, contents.error().message));
+    struct stat file{};  // After a failure, every line is refused.
+    ::stat(path.c_str(), &file);
+    const std::int64_t modified_ms = file.st_mtim.tv_sec * 1000 + file.st_mtim.tv_nsec / 1'000'000;
     ServiceExport listed;
     std::string_view rest = *contents;
     for (std::size_t number = 1; !rest.empty(); ++number) {
         const auto text = base::take_until(rest, '\n');
         if (text.find_first_not_of(" \t\r") == std::string_view::npos) continue;
         try {
-            add_export_line(listed, text, *contents);
+            add_export_line(listed, text, *contents, modified_ms);
             listed.numbers.push_back(number);
         } catch (const BadInput& error) {
             throw BadInput(

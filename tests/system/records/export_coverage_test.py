@@ -80,6 +80,12 @@ class Times(ExportCase):
         self.assertEqual(self.offered(result), [])
         self.assertIn("newer than the export", result.stdout)
 
+    def test_an_export_whose_time_is_in_the_wrong_zone_is_refused(self):
+        self.pay("done")
+        self.export(line("done", exported=time.time() + HOUR), has_old_line=False)
+        self.block("later")
+        self.assert_refused(self.preview(), r'line 1 .*"exported" is \d+ s later than the file was written.*now\(\)')
+
     def test_a_block_that_is_older_than_the_export_is_not_released(self):
         self.block("old")
         self.age_records(3 * DAY)
