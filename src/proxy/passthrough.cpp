@@ -305,8 +305,8 @@ Task<void> passthrough(RequestContext& request, const BufferedBody* buffered) {
     for (unsigned attempt = 0;; ++attempt) {
         UpstreamRequest upstream(request);
         auto work = upstream.run(forward_once(request, upstream, body, options));
-        const auto result =
-            co_await (options.is_call ? watch_call(request, upstream, std::move(work)) : std::move(work));
+        if (options.is_call) work = watch_call(request, upstream, std::move(work));
+        const auto result = co_await std::move(work);
         if (result) co_return;
         if (request.client.disconnected()) {
             // An invalid HTTP/2 body resets the stream, so the error cannot be sent.

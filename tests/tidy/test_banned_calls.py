@@ -17,6 +17,8 @@ BANNED = [
     (r"\bdetached\b", r"src/|tests/(?!net/|codec/|upstream/|telemetry/|proxy/|idempotency/|support/)", "a TaskSet: detached tasks have no owner and drop exceptions"),
     (r"\b(enable_)?shared_from_this\b", EVERYWHERE, "a single owner with a scoped lifetime"),
     (r"\bawaitable_operators\b", r"src/", "async/parallel.hpp, which does not lose exceptions"),
+    (r"\bco_await \( [^;]*(\? std :: move \( \w+ \) :|(?<!:): std :: move \( \w+ \) \))", EVERYWHERE,
+     "an if statement, because GCC 16 awaits an empty task if this operand is chosen"),
     (r"\bstd :: regex\b", EVERYWHERE, "RE2, which matches in linear time"),
     # Sleeping is allowed when polling for PostgreSQL startup or for a file lock, because neither has an event to wait
     # for.
