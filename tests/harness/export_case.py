@@ -55,6 +55,7 @@ class ExportCase(RecordsCase):
         """By default, it adds a line from a week ago, which a release needs."""
         lines += (line("w", 7 * DAY),) if has_old_line else ()
         self.file.write_text("".join(text + "\n" for text in lines), encoding="utf-8")
+        let_time_pass(0.002, "a later record must not have the millisecond of the export")
 
     def arguments(self, since="1h"):
         return "resolve", "--from", self.file, "--by", "order", "--route", "pay", "--since", since, "--reason", "ledger"
