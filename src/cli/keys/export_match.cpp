@@ -138,6 +138,8 @@ void add_neighbors(const AdminClient& admin, const KeysOptions& options, const c
     const auto add = [&](const json::object& record) {
         if (!route.indexes.try_emplace(string_at(record, "id"), route.records.size()).second) return;
         auto& listed = route.records.emplace_back(listed_record(record, options.label_name));
+        // Without an endpoint, the record can share a label, but cannot show that the export covers this route.
+        listed.endpoint.clear();
         // Only a redirect keeps its kind, so that it is ignored. No other record is settled or needs a line.
         if (listed.status != 307 && listed.status != 308) listed.kind = core::ListedRecord::Kind::other;
     };

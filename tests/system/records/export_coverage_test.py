@@ -44,7 +44,8 @@ class Endpoints(ExportCase):
         self.assert_refused(self.preview(), "write it in braces")
         self.assertEqual(self.offered(self.resolve("--endpoint", "POST /pay/{user}/charge")), ["bob", "u7"])
 
-    def test_a_line_of_another_route_resolves_nothing(self):
+    def pay_on_another_route(self):
+        """Restarts the proxy with a second route for POST /pay, on which the order a succeeds."""
         config = self.config(self.app, {"record": {"labels": {"order": "json:/order"}}})
         route = config["routes"][0]
         config["routes"].insert(0, {**route, "name": "app", "match": {"path": "/pay", "headers": {"X-Client": "app"}}})
@@ -52,6 +53,17 @@ class Endpoints(ExportCase):
         self.use_new_store()
         self.gate = self.proxy({**config, "store": self.store_config()})
         self.assertEqual(self.gate.post("first", b'{"order": "a"}', fields=[("X-Client", "app")]).status, 201)
+
+    def test_the_export_of_another_route_releases_nothing(self):
+        self.pay_on_another_route()
+        self.block("b")
+        self.export(line("a"))
+        result = self.preview()
+        self.assertEqual(self.offered(result), [])
+        self.assertIn("no record of the endpoint has its line", result.stdout + result.stderr)
+
+    def test_a_line_of_another_route_resolves_nothing(self):
+        self.pay_on_another_route()
         self.block("second", "a")
         self.export(line("a"))
         result = self.resolve()
