@@ -208,13 +208,17 @@ class Grpc(ProtocolCase, GrpcCase):
 
     @pytest.mark.needs("nginx")
     def test_calls_to_an_http1_upstream_log_a_rate_limited_warning(self):
+        def warnings_after_calls():
+            for call in [self.begin(None) for _ in range(40)]:
+                self.assertNotEqual(call.code(), grpc.StatusCode.OK)
+            return self.warnings()
+
         for name, server in ("grpcio", None), ("nginx", self.nginx()):
             with self.subTest(name):
                 self.start_with_tls(server=server, timeouts={"connect": "1s"})
                 self.assertEqual(self.warnings(), [])
-                for call in [self.begin(None) for _ in range(40)]:
-                    self.assertNotEqual(call.code(), grpc.StatusCode.OK)
-                self.assertLess(len(wait_until(self.warnings, "a warning")), 20)
+                # The calls are repeated, because all their handshakes can time out on a busy machine.
+                self.assertLess(len(wait_until(warnings_after_calls, "a warning")), 20)
 
 
 class StartupMessages(ProtocolCase):
