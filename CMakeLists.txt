@@ -3,7 +3,7 @@ cmake_minimum_required(VERSION 4.4)
 # CMake's default of -O3 takes longer to compile. The benchmarks are run with -O2.
 set(CMAKE_CXX_FLAGS_RELEASE "-O2 -DNDEBUG" CACHE STRING "Compiler flags for release builds")
 set(CMAKE_BUILD_TYPE Release CACHE STRING "Release, Debug, RelWithDebInfo or None")
-project(oncegate VERSION 1.6.0 LANGUAGES CXX)
+project(oncegate VERSION 1.7.0 LANGUAGES CXX)
 if(NOT CMAKE_SYSTEM_NAME STREQUAL "Linux")
   message(FATAL_ERROR "Oncegate requires Linux. On ${CMAKE_SYSTEM_NAME}, run it in a container, as README.md shows.")
 endif()

@@ -52,7 +52,7 @@ RUN bash -euc 'source /tmp/debian.sh; install_missing ca-certificates $(cat /tmp
 COPY --from=build /program /usr/local
 COPY config/*.yaml /etc/oncegate/
 
-ARG VERSION=1.6.0
+ARG VERSION=1.7.0
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="Oncegate" \
       org.opencontainers.image.description="An HTTP reverse proxy that makes retries safe" \

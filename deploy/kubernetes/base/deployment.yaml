@@ -27,7 +27,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: oncegate
-          image: oncegate:1.6.0
+          image: oncegate:1.7.0
           args: [serve, -c, /etc/oncegate/oncegate.yaml]
           env:
             # `oncegate keys` reads the admin token from this file.

@@ -13,7 +13,7 @@ spec:
       containers:
         # Replace this demo API with your application.
         - name: application
-          image: oncegate:1.6.0
+          image: oncegate:1.7.0
           args: [demo-upstream, --bind, "127.0.0.1:9000"]
           # The probe goes through the proxy, because the kubelet cannot reach the pod's loopback interface.
           readinessProbe:
