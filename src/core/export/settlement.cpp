@@ -39,7 +39,7 @@ struct LabelUses {
     std::vector<std::size_t> lines;  ///< Oldest first.
     std::size_t records = 0;         ///< This count and the next omit the records that precede `since_ms`.
     std::size_t server_errors = 0;
-    std::size_t successes = 0;
+    std::size_t successes = 0;  ///< The number of records that account for one of the lines.
     /// The latest_execution() of the records that precede `since_ms`.
     std::int64_t earlier_records_end = std::numeric_limits<std::int64_t>::min();
 };
@@ -113,7 +113,7 @@ class ExportComparison {
             const auto& record = records_[index];
             const auto text = likely_match(record.label);
             auto& uses = uses_[text];
-            uses.successes += has_succeeded(record) ? 1 : 0;
+            uses.successes += accounts_for_line(record) ? 1 : 0;
             if (record.created_ms >= query_.since_ms) {
                 ++uses.records;
                 uses.server_errors += record.is_server_error ? 1 : 0;
@@ -132,6 +132,10 @@ class ExportComparison {
 
     bool is_selected(const ListedRecord& record) const {
         return query_.selects(record) && record.created_ms >= query_.since_ms;
+    }
+
+    bool is_after_export(const ListedRecord& record) const {
+        return std::max(record.created_ms, record.completed_ms) > query_.exported_ms;
     }
 
     /// Returns true if the export must have the record's label as it is, provided that the request has executed.
@@ -158,8 +162,14 @@ class ExportComparison {
         return !recent.empty() && lines_[recent.front()].time_ms <= end_ms;
     }
 
+    /// Returns true if the record is a success that the export must have, and a line with its label can be its own.
+    bool accounts_for_line(const ListedRecord& record) const {
+        return has_succeeded(record) && record.created_ms >= query_.since_ms && !is_after_export(record) &&
+               has_line_until(record, latest_execution(record));
+    }
+
     Finding judge(const ListedRecord& record) const {
-        if (std::max(record.created_ms, record.completed_ms) > query_.exported_ms) return {Verdict::after_export};
+        if (is_after_export(record)) return {Verdict::after_export};
         if (record.endpoint.empty()) return {Verdict::no_endpoint};
         if (record.label.empty()) return {Verdict::no_label};
         if (!is_exact_label(record.label)) return {Verdict::inexact_label};

@@ -64,6 +64,26 @@ TEST_CASE("a line resolves a record from five seconds before it to ten minutes a
     CHECK(test.verdicts() == Verdicts{verdict});
 }
 
+TEST_CASE("a success that may be missing from the export does not account for another spelling of a label") {
+    Case test;
+    test.query.since_ms = crash - 2 * minute;
+    test.query.exported_ms = crash + 2000;
+    test.records.push_back(blocked("INV-7"));
+    test.lines.push_back({"inv-7", crash});
+    REQUIRE(test.verdicts() == Verdicts{similar_line});
+    auto& success = test.records.emplace_back(responded("inv-7", crash + 1000));
+    REQUIRE(test.verdicts() == Verdicts{not_executed});
+
+    SECTION("it began after the export") { success = responded("inv-7", crash + 3000); }
+    SECTION("it was still running") { success.completed_ms = crash + 3000; }
+    SECTION("it precedes the period") { success = responded("inv-7", crash - 3 * minute); }
+    SECTION("the line is too old for it") {
+        test.query.exported_ms = crash + 2 * minute;
+        success = responded("inv-7", crash + minute);
+    }
+    CHECK(test.verdicts() == Verdicts{similar_line});
+}
+
 TEST_CASE("an older line with the label does not prevent a resolution, but a later one does") {
     Case test;
     test.records.push_back(blocked("a"));
