@@ -149,9 +149,11 @@ void check_ask(const ResolvedPolicy& resolved, Diagnostics& errors) {
     const auto label = std::ranges::find(policy.record.labels, name, &core::LabelRule::name);
     if (label == policy.record.labels.end() || label->source != core::LabelRule::Source::request)
         return errors.add(node, "the only placeholder in ask.get is {key}, the idempotency key");
+    // If the route kept its other endpoints, their requests would lack the new key and lose their protection.
     errors.add(node,
-               "lookups by label were removed, because they could confirm another operation; replace {{{}}} with "
-               "{{key}}, set key: {{ from: {} }}, and set ask.post to the path of the write",
+               "lookups by label were removed, because they could confirm another operation; remove ask and "
+               "unknown_outcome, or, on a route for only this endpoint, replace {{{}}} with {{key}}, set "
+               "key: {{ from: {} }}, and set ask.post to the path of the write",
                name, yaml_text(label->location));
 }
 
