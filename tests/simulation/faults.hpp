@@ -135,7 +135,7 @@ inline constexpr auto faults = std::to_array<Fault>({
     {"after-commit-ignored", Kind::retry, "invariant", has_receipts},
     {"lower-value-overtaken", Kind::ordered, "arrived in order"},
     {"lower-value-overtaken", Kind::examples, "requests, not 5"},
-    {"failed-message-passed", Kind::ordered, "arrived in order", has_failures},
+    {"failed-message-passed", Kind::ordered, "was executed after", has_failures},
     {"passed-message-discarded", Kind::examples, "the condition is false"},
     {"outage-rejects-message", Kind::examples, "the condition is false"},
     {"rejected-message-holds-up", Kind::examples, "the condition is false"},

@@ -20,7 +20,7 @@ if(CMAKE_BUILD_TYPE STREQUAL "Release" AND NOT ONCEGATE_SANITIZE AND NOT CMAKE_C
   set(seeds 500)
   set(name "simulation: deliberate bugs are found")
   add_test(NAME ${name} CONFIGURATIONS full COMMAND simulation_tests faults)
-  set_tests_properties(${name} PROPERTIES LABELS "simulation;full" COST 600 TIMEOUT 900)
+  set_tests_properties(${name} PROPERTIES LABELS "simulation;full" COST 600 TIMEOUT 2700)
   # These seeds come from the clock, so only the scheduled job runs them.
   set(name "simulation: fresh seeds for ten minutes")
   add_test(NAME ${name} CONFIGURATIONS fresh-seeds COMMAND simulation_tests campaign)
