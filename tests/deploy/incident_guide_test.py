@@ -6,6 +6,7 @@ import os
 import pathlib
 import re
 import shlex
+import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
@@ -107,13 +108,14 @@ class OnMariadb(runbook_test.RunbookCase, ExportCase):
         shop, payment = Mariadb(self.enterContext(contextlib.ExitStack())), 'é "1"\\\n'
         self.block("a", 1)
         self.block("b", 2)
+        blocked = time.time()
+        wait_until(lambda: int(time.time()) > blocked, "the export's time, in whole seconds, follows the records")
         shop.rows("SET GLOBAL time_zone = '+05:30'")
         shop.rows("CREATE TABLE payments (id text CHARSET utf8mb4, order_id int, created_at datetime);"
                   f"INSERT INTO payments VALUES (0x{payment.encode().hex()}, 1, NOW()),"
                   "('', 0, NOW() - INTERVAL 6 DAY)")
         client = shlex.join(["LC_ALL=C", *shop.client[:4]])
         self.run_documented(self.gate, "mysql shop", GUIDE, {"mysql shop": f"{client} shop"})
-        self.set_file_time()
         self.assertEqual(self.offered(self.resolve()), ["2"])
         self.assertEqual(self.pay("a", 1).json(), {"id": payment})
 
