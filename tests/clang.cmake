@@ -3,3 +3,5 @@ execute_process(COMMAND g++ -print-libgcc-file-name OUTPUT_VARIABLE libgcc OUTPU
     COMMAND_ERROR_IS_FATAL ANY)
 cmake_path(GET libgcc PARENT_PATH gcc_folder)
 set(CMAKE_CXX_COMPILER clang++-22 "--gcc-install-dir=${gcc_folder}")
+# Clang would also use the linker of a downloaded GCC, which does not find the dependencies of the system's libraries.
+add_link_options(-B/usr/lib/llvm-22/bin -B/usr/bin)
