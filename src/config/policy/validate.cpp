@@ -151,8 +151,8 @@ void check_ask(const ResolvedPolicy& resolved, Diagnostics& errors) {
         return errors.add(node, "the only placeholder in ask.get is {key}, the idempotency key");
     // If the route kept its other endpoints, their requests would lack the new key and lose their protection.
     errors.add(node,
-               "lookups by label were removed, because they could confirm another operation; remove ask and "
-               "unknown_outcome, or, on a route for only this endpoint, replace {{{}}} with {{key}}, set "
+               "lookups by label were removed, because they could confirm another operation; remove ask and set "
+               "unknown_outcome: hold, or, on a route for only this endpoint, replace {{{}}} with {{key}}, set "
                "key: {{ from: {} }}, and set ask.post to the path of the write",
                name, yaml_text(label->location));
 }

@@ -194,7 +194,8 @@ class Results(OrderCase):
         path = pathlib.Path(self.directory, "check.yaml")
         for settings, code, message in (
             (policy({**ASK, "get": "/pay?id={order}"}, record={"labels": {"order": "json:/order_id"}}), 1,
-             "on a route for only this endpoint, replace {order} with {key}, set key: { from: json:/order_id }"),
+             "set unknown_outcome: hold, or, on a route for only this endpoint, replace {order} with {key}, set key: "
+             "{ from: json:/order_id }"),
             (policy({**ASK, "get": "/pay/{key}/{shop}"}), 1, "the only placeholder in ask.get is {key}"),
             (policy({**ASK, "get": "/pay?id={key"}), 1, "must be a path that contains"),
             (policy({**ASK, "get": "/pay}?id={key"}), 1, "must be a path that contains"),
