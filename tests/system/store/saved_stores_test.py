@@ -5,11 +5,13 @@ Never change the dumps of an earlier release, or the requests and responses belo
 """
 
 import os
+import socket
 
+from tests.harness.cases import merge_config
 from tests.harness.client import Response
 from tests.harness.http import response_bytes
 from tests.harness.responses import HEAD, chunked
-from tests.harness.saved_stores import (POLICY, STORES, SavedCitusCase, SavedPostgresCase, SavedSqliteCase,
+from tests.harness.saved_stores import (POLICY, ROUTES, STORES, SavedCitusCase, SavedPostgresCase, SavedSqliteCase,
                                         saved_request, send)
 from tests.harness.upstream import CLOSE, Gate
 from tests.harness.waiting import wait_until
@@ -17,6 +19,7 @@ from tests.harness.waiting import wait_until
 CONVERTED = "0.5.0-converted"  # A store of 0.5.0 after `oncegate migrate` of 1.0.0.
 BEFORE_1_5 = {CONVERTED, "1.0.0", "1.1.0", "1.2.0", "1.3.0", "1.4.0"}
 BEFORE_1_6 = {*BEFORE_1_5, "1.5.0"}
+BEFORE_1_7 = {*BEFORE_1_6, "1.6.0"}
 
 FIELDS = [("Date", "Mon, 01 Jan 2024 00:00:00 GMT"), ("X-Tag", "a"), ("location", "/pay/1"), ("X-Tag", b"\xe9")]
 RESPONSES = {"binary": response_bytes(201, bytes(range(256)), FIELDS),
@@ -30,6 +33,8 @@ SUPPLEMENT_KEY = "c41d7a52-9b3e-4f08-a6d1-5e27b8f0c964"
 CERTIFICATE_KEY = "5a9e3c07-61fb-4d28-8c45-d0b7e2f19a63"
 TRAILER = b"X-Export-Status: complete"
 OPERATOR_NOTE = "in the bank's log; see C:\\Zürich: 100%"
+# Each key is a dead letter with version 1. The value is the version of the event that passes it.
+PASSED = {"equal-version": 1, "out-of-order": 2}
 LISTED_MEMBERS = ("id", "route", "state", "attempt", "created_at", "expires_at", "request", "labels")
 
 
@@ -71,7 +76,7 @@ class Saving:
     """Writes records in every state."""
 
     def saved_config(self, app, **options):
-        """Adds routes that verify their callers. Other tests run the inherited routes on earlier releases."""
+        """Adds routes for newer values. Other tests run the inherited routes on earlier releases."""
         config = super().saved_config(app, **options)
         queue = next(route for route in config["routes"] if route["name"] == "queue")
         queue["headers"] = {"request": {"set": {"X-Gateway-Token": "internal"}}}
@@ -83,6 +88,9 @@ class Saving:
             "name": "verified", "match": {"methods": ["POST"], "path": "/verified"}, "upstream": "app",
             "authorize": {"url": f"http://127.0.0.1:{self.upstream(name_user).port}/", "forward": ["X-User"]},
             "idempotency": {**POLICY, "credentials": {"identity": ["auth:X-User"]}}})
+        config["routes"].insert(0, {
+            "name": "passed", "match": {"methods": ["POST"], "path": "/passed"}, "upstream": "app",
+            "idempotency": merge_config(merge_config(POLICY, ROUTES["ordered"]), ROUTES["dead"])})
         return config
 
     def fill_store(self):
@@ -95,6 +103,7 @@ class Saving:
         self.write_finished_records()
         self.write_values_of_1_5()
         self.write_values_of_1_6()
+        self.write_values_of_1_7()
         self.write_unknown_outcomes()
         self.write_events()
         wait_until(lambda: self.query("SELECT state FROM records WHERE route = 'brief'") == "tombstone",
@@ -114,7 +123,7 @@ class Saving:
         self.gate.kill()
         operations = {request.key: request.get("Idempotency-Operation") for request in self.app.requests
                       if request.target == "/receipts"}
-        return {"records": records, "operations": operations}
+        return {"records": records, "operations": operations, "instance": socket.gethostname()}
 
     def write(self, step, *request, **options):
         """Sends a request, to which the upstream responds with `step`."""
@@ -155,6 +164,19 @@ class Saving:
         self.assertEqual(send(self.gate, "/identified", "identified", caller="alice-1").status, 201)
         self.write(CREATED, PAY, CERTIFICATE_KEY, fields=[("X-ARR-ClientCert", "shop")])
 
+    def write_values_of_1_7(self):
+        """Writes a sequence value with an arrival time, and one that is marked as out of order."""
+        for key, version in PASSED.items():
+            self.enqueue("/passed", key, event(key, 1))
+            self.wait_for_state(key, "undelivered")
+            self.write(CREATED, "/passed", f"after-{key}", event(key, version))
+            self.wait_for_state(f"after-{key}", "completed")
+        count = self.app.hits()
+        self.assertEqual(self.change(self.gate, self.record("out-of-order"), "redeliver", out_of_order=True).status,
+                         200)
+        self.app.wait_for(count + 1)
+        self.wait_for_state("out-of-order", "undelivered")
+
     def write_unknown_outcomes(self):
         self.write(CLOSE, PAY, "held")
         self.write(response_bytes(504), PAY, "held-504")
@@ -183,7 +205,7 @@ class SavedStores(Saving):
             self.save(version, self.fill_store())
         suffix = f".{self.backend}.sql.gz"
         versions = {path.name.removesuffix(suffix) for path in STORES.glob("*" + suffix)}
-        self.assertLessEqual({*BEFORE_1_6, "1.6.0"}, versions)
+        self.assertLessEqual({*BEFORE_1_7, "1.7.0"}, versions)
         for version in sorted(versions):
             with self.subTest(version):
                 observed = self.restore(version)
@@ -204,11 +226,14 @@ class SavedStores(Saving):
             self.check_values_of_1_5()
         if version not in BEFORE_1_6:
             self.check_values_of_1_6()
+        self.assertEqual(self.record("killed-pay")["instance"], None if version in BEFORE_1_7 else observed["instance"])
         self.assertEqual(self.app.requests, [])
         # The guard of a newer record refuses an equal request with another token.
         self.execute(PAY, "binary", caller="bob", **({} if version in BEFORE_1_5 else {"body": b"{}"}))
         self.check_further_attempts()
         self.check_events()
+        if version not in BEFORE_1_7:
+            self.check_passed_events()
         saved = observed["operations"]
         self.check_operation_ids(saved, OPERATIONS_AFTER_0_5_0 if version == CONVERTED else saved)
         self.assertIsNone(self.gate.stop())
@@ -330,6 +355,16 @@ class SavedStores(Saving):
         self.assertEqual(self.change(self.gate, self.record("dead"), "redeliver").status, 200)
         self.wait_for_state("dead", "completed")
         self.assertEqual(received("/dead"), [("dead", b"dead letter")])
+
+    def check_passed_events(self):
+        for key in PASSED:
+            record = self.record(key)
+            self.assertEqual((record["state"], self.change(self.gate, record, "redeliver").status),
+                             ("undelivered", 409))
+            self.assertEqual(self.change(self.gate, record, "redeliver", out_of_order=True).status, 200)
+            self.wait_for_state(key, "completed")
+        self.assertEqual([request.body for request in self.app.requests if request.target == "/passed"],
+                         [event(key, 1) for key in PASSED])
 
     def check_operation_ids(self, saved, derived):
         """The ID is first read from the record. After a release, it is derived from the request again."""
