@@ -10,13 +10,15 @@ from tests.harness.programs import find_program
 from tests.harness.waiting import wait_until
 from tests.receipts.stacks import (HERE, RECOVERY_SECONDS, STACKS, TOKEN, Postgresql, Program, Sqlite,
                                    temporary_directory)
-from tests.receipts.workload import RECEIPTS, Clients, Deployment, Result, count_payments, run_with_faults
+from tests.receipts.workload import CLIENTS, RECEIPTS, Clients, Deployment, Result, count_payments, run_with_faults
 
 pytestmark = [pytest.mark.timeout(1800), pytest.mark.needs("nginx")]
 
 OPERATIONS, FAULTS = 5000, 30
 SHORT_LEASE = {**RECEIPTS, "lease": "2s"}  # After each crash of a proxy, the retries wait for its leases to expire.
-COMPLETER = {"after": "1s", "attempts": 100, "backoff": "500ms..2s"}
+# The two proxies send as many concurrent requests as the clients. With more, a slow service would exceed the gateway's
+# timeout in every attempt, and no delivery would finish.
+COMPLETER = {"after": "1s", "attempts": 100, "backoff": "500ms..2s", "concurrency": CLIENTS // 2}
 
 
 class FaultCase(unittest.TestCase):
@@ -32,7 +34,13 @@ class FaultCase(unittest.TestCase):
         return clients, keys
 
     def assert_exactly_once(self, deployment, keys, responses=()):
-        wait_until(lambda: not deployment.unfinished_records(), "every record has an outcome", RECOVERY_SECONDS, 0.2)
+        try:
+            wait_until(lambda: not deployment.unfinished_records(), "every record has an outcome", RECOVERY_SECONDS,
+                       0.2)
+        except AssertionError as error:
+            records = deployment.unfinished_records()
+            error.add_note(f"At least {len(records)} records have none, such as {records[:3]}")
+            raise
         result = count_payments(deployment, keys, responses)
         print(result)
         self.assertEqual(result, Result(len(keys)))
