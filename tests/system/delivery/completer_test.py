@@ -6,7 +6,7 @@ from tests.harness.cases import SystemCase, on_both_stores
 from tests.harness.client import keyed
 from tests.harness.http import request_bytes, response_bytes
 from tests.harness.upstream import CLOSE, Gate
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 BODY = b'{"amount":100}'
 FAST_COMPLETER = {
@@ -53,7 +53,8 @@ class Completer(SystemCase):
         self.assert_problem(proxy.post('"k"', BODY), "upstream-failed")
         proxy.reload(self.config(upstream, {**FAST_COMPLETER, "completer": None}))
         proxy.reload(self.config(upstream, FAST_COMPLETER))
-        upstream.wait_for(2)
+        # A request that becomes due between the reloads is postponed for a minute.
+        wait_until(lambda: upstream.hits() >= 2, "the request is resent", 60 + DEFAULT_TIMEOUT)
         self.assert_metric(proxy, 1, "oncegate_deliveries_total", route="pay", result="delivered")
 
     def test_delivery_is_written_to_access_log(self):
