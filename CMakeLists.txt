@@ -56,6 +56,12 @@ pkg_check_modules(re2 REQUIRED IMPORTED_TARGET re2)
 pkg_check_modules(decompression REQUIRED IMPORTED_TARGET zlib)
 pkg_check_modules(jemalloc IMPORTED_TARGET jemalloc)
 
+# On Debian 13, RE2 requires the compiler's libatomic. CMake can find another copy in its own installation, and would
+# then add that folder to the library path, where its OpenSSL and zlib would replace the system's.
+get_target_property(re2_libraries PkgConfig::re2 INTERFACE_LINK_LIBRARIES)
+list(TRANSFORM re2_libraries REPLACE "^.*/libatomic\\.(so|a)$" atomic)
+set_target_properties(PkgConfig::re2 PROPERTIES INTERFACE_LINK_LIBRARIES "${re2_libraries}")
+
 # Options for all targets: warnings, sanitizers, and the Boost settings that must match across translation units.
 add_library(oncegate_options INTERFACE)
 target_compile_options(oncegate_options INTERFACE

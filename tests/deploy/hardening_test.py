@@ -19,6 +19,15 @@ class Hardening(unittest.TestCase):
     def test_program_is_hardened(self):
         run(CHECK, binary())
 
+    def test_build_adds_only_the_runtime_to_library_paths(self):
+        # With another folder, the test programs could load a different OpenSSL than the program that they test.
+        rules = pathlib.Path(binary()).parents[1] / "build.ninja"
+        if not rules.exists():
+            self.skipTest("the program is not in a build folder of Ninja")
+        paths = re.findall(r'-Wl,-rpath,("[^"]*"|\S+)', rules.read_text())
+        folders = {folder for path in paths for folder in path.strip('"').split(":") if folder}
+        self.assertEqual({folder.endswith("/lib/oncegate/gcc") for folder in folders}, {True}, folders)
+
     def test_each_check_fails_for_an_unhardened_program(self):
         with tempfile.TemporaryDirectory() as directory:
             program = os.path.join(directory, "program")
