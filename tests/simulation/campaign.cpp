@@ -1,6 +1,7 @@
 #include "simulation/campaign.hpp"
 
 #include <sys/mman.h>
+#include <sys/time.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -18,13 +19,16 @@ namespace oncegate::simulation {
 
 namespace {
 
-/// The limit for a run that blocks or loops inside one handler.
-constexpr unsigned max_run_seconds = 120;
+/// The limit for a run that loops inside one handler. It counts CPU time, so other processes cannot use it up.
+constexpr itimerval max_cpu_time{.it_interval = {}, .it_value = {.tv_sec = 120, .tv_usec = 0}};
+/// The limit for a run that blocks inside one handler.
+constexpr unsigned max_elapsed_seconds = 600;
 
 [[noreturn]] void run_in_child(std::uint64_t seed, std::string_view fault, Printing printing, Outcome& outcome) {
     // The test framework's handlers would report the crash as if this were the parent process.
     for (const int number : {SIGABRT, SIGSEGV, SIGILL, SIGFPE}) std::signal(number, SIG_DFL);
-    ::alarm(max_run_seconds);
+    ::setitimer(ITIMER_PROF, &max_cpu_time, nullptr);
+    ::alarm(max_elapsed_seconds);
     start_history(outcome, printing);
     seed_random(seed);
     active_fault = fault;

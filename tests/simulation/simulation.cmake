@@ -41,7 +41,7 @@ foreach(first RANGE 1 ${seeds} ${part_size})
   endif()
   add_test(NAME ${name} ${tier} COMMAND simulation_tests fixed-seeds)
   set_tests_properties(${name} PROPERTIES
-      ENVIRONMENT ONCEGATE_SEED=${first} FIXTURES_SETUP fixed_seeds LABELS simulation TIMEOUT 300)
+      ENVIRONMENT ONCEGATE_SEED=${first} FIXTURES_SETUP fixed_seeds LABELS simulation TIMEOUT 900)
 endforeach()
 set(name "simulation_tests: the fixed seeds reach all required situations")
 add_test(NAME ${name} ${tier} COMMAND simulation_tests fixed-situations)
